@@ -83,6 +83,7 @@ problems! {
     CounterStaysLow: Degraded, "a-counter-stays-low";
     InputSilent: Degraded, "hotspareinputsilent";
     AlarmRuleFailing: Degraded, "hotsparealarmrulefailing";
+    MetricsMissing: Degraded, "a-rule-lacks-a-metric";
     DeliveryFailing: Degraded, "hotsparedeliveryfailing";
     DeliveryDropped: Degraded, "hotsparedeliverydropped";
     IdleCloseTooShort: Degraded, "hotsparereadingsrefused";

@@ -4,8 +4,10 @@ pub mod delivery;
 pub mod device_table;
 mod device_troubles;
 mod failing_rule;
+mod incomplete;
 pub mod rejection;
 pub mod release;
 
 pub use device_troubles::{AffectedDevices, DeviceTroubles};
 pub use failing_rule::FailingRule;
+pub use incomplete::IncompleteDevices;

@@ -170,7 +170,7 @@ pub struct AlarmDoc {
     pub state: String,
     pub reason: String,
     pub device: String,
-    /// Null for the silence of a whole device.
+    /// Null for an alarm of a whole device.
     pub metric: Option<String>,
     /// The input topic, if the cluster has several. `partition` is then a partition of that topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -181,6 +181,9 @@ pub struct AlarmDoc {
     pub since_ms: i64,
     pub raised_ms: i64,
     pub value: Option<f64>,
+    /// The values that the rule has read as `latest`, by metric.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub latest: BTreeMap<String, f64>,
     /// The labels of the input and of the rule.
     pub labels: BTreeMap<String, Option<String>>,
     /// The labels of the `raised` event, if they differ.
@@ -194,6 +197,17 @@ pub struct AlarmDoc {
     /// Whether the event comes from records that are older than the cluster's start on their topic.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub history: bool,
+}
+
+impl AlarmDoc {
+    /// The values of `latest`, such as `flow=0.2 valve=1`.
+    #[must_use]
+    pub fn latest_text(&self) -> Option<String> {
+        self.latest
+            .iter()
+            .map(|(metric, value)| format!("{metric}={value}"))
+            .reduce(|all, next| format!("{all} {next}"))
+    }
 }
 
 /// The response of `/v1/alarms`.

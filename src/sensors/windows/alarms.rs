@@ -2,6 +2,7 @@
 
 mod condition;
 mod event;
+mod latest;
 mod order;
 mod published;
 mod rules;
@@ -13,6 +14,7 @@ mod watch;
 
 pub(crate) use condition::Verdict;
 pub(crate) use event::Event;
+pub(crate) use latest::{Gap, Held, Latest, Pace};
 pub(crate) use order::{Behind, Disorder, Followed, Heard, Order};
 pub use published::AlarmEvent;
 pub use rules::Alarms;
@@ -22,5 +24,5 @@ pub(crate) use section::{Context, compile};
 pub use subject::SubjectKey;
 pub(crate) use subject::{Alarm, Deadline, Exclusion, Raised, Signs, Subject};
 pub use table_use::TableUse;
-pub(crate) use warnings::{check, check_without_fill, note_previous, note_without_fill};
+pub(crate) use warnings::{check, check_topics, check_without_fill, note_previous, note_without_fill};
 pub(crate) use watch::{ClosedWindow, Observer, Watch};

@@ -65,6 +65,10 @@ impl Account {
         let mut troubles = DeviceTroubles::default();
         stores.iter().for_each(|store| troubles.merge(&store.device_troubles()));
         advice.notes.extend(troubles.describe_low_counters());
+        for (rule, devices) in &troubles.incomplete {
+            let list = if devices.split_device().is_some() { &mut advice.warnings } else { &mut advice.notes };
+            list.push(devices.describe(rule));
+        }
         for rule in self.settings.alarms().rules() {
             let counts = counts(rule, stores);
             silence::advise(&self.review, rule, counts.raised, &mut advice);
@@ -96,8 +100,13 @@ fn counts(rule: &Rule, stores: &[&Store]) -> RuleCounts {
 fn rule_row(rule: &Rule, stores: &[&Store]) -> Row {
     let RuleCounts { evaluated, matched, raised, failed, .. } = counts(rule, stores);
     let mut result = format!("{raised} raised");
-    if rule.kind != Kind::Silence {
-        let unit = if rule.kind == Kind::Readings { "readings" } else { "windows" };
+    let unit = match rule.kind {
+        Kind::Silence => None,
+        Kind::Readings => Some("readings"),
+        Kind::Latest => Some("changes"),
+        Kind::Windows(_) => Some("windows"),
+    };
+    if let Some(unit) = unit {
         result += &format!("; matches {matched} of {evaluated} {unit}, fails on {failed}");
     }
     Row { kind: "rule", name: rule.name.to_string(), result }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::reference::{DEFAULT_SEED, compare_records, first_seed};
 
-const CONFIGS: usize = 32;
+const CONFIGS: usize = 40;
 const RECORDS_PER_CONFIG: usize = 300;
 const START_MS: i64 = 1_704_067_200_000;
 const DEVICES: [&str; 4] = ["a", "ab", "b", "ü\""];
@@ -47,6 +47,14 @@ const ON_READINGS: [&str; 9] = [
     "raise = 'previous.value - value > 1 && metric == \"v\"'\n",
     "raise = '(value - previous.value) / double(time_ms - previous.time_ms) * 60000.0 > 1'\n",
     "raise = '!has(previous.value) || (time_ms - previous.time_ms) / 60000 >= 2'\n",
+];
+const ON_LATEST: [&str; 6] = [
+    "raise = 'latest.v > 5 && latest.u < 5'\n",
+    "raise = 'latest.v - latest[\"u\"] > 1'\nclear = 'latest.v < 4'\n",
+    "raise = 'latest.u > 5'\n",
+    "raise = 'latest.u > 5'\nclear = 'latest.v < 4'\n",
+    "raise = 'latest.v > double(labels.limit) || latest.u > 8'\n",
+    "raise = 'latest.v > 5 && time_ms / 60000 * 60000 != time_ms'\n",
 ];
 const ON_WINDOWS: [&str; 7] = [
     "raise = 'window.mean > 5'\n",
@@ -101,13 +109,14 @@ fn rule(random: &mut ChaCha8Rng, name: &str, windows: usize) -> String {
     let metrics = pick(random, &METRICS);
     let duration = pick(random, &DURATIONS);
     let window: usize = random.random_range(0..windows);
-    let keys = match random.random_range(0..3_u32) {
-        0 => [pick(random, &SILENCES), pick(random, &SIGNS)].concat(),
-        1 => format!("{}{duration}", pick(random, &ON_READINGS)),
-        _ => format!("{}{duration}window = 'w{window}'\n", pick(random, &ON_WINDOWS)),
+    let keys = match random.random_range(0..4_u32) {
+        0 => [metrics, pick(random, &SILENCES), pick(random, &SIGNS)].concat(),
+        1 => format!("{metrics}{}{duration}", pick(random, &ON_READINGS)),
+        2 => format!("{}{duration}", pick(random, &ON_LATEST)),
+        _ => format!("{metrics}{}{duration}window = 'w{window}'\n", pick(random, &ON_WINDOWS)),
     };
     let more = [pick(random, &CLEAR_DELAYS), pick(random, &FILTERS), pick(random, &ROUTING)].concat();
-    format!("[[alarm]]\nname = '{name}'\n{metrics}{keys}{more}")
+    format!("[[alarm]]\nname = '{name}'\n{keys}{more}")
 }
 
 /// Adds, replaces and removes rules. `rules` has a text for each name. The first is never empty.

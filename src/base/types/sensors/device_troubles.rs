@@ -5,6 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::IncompleteDevices;
+
 const EXAMPLES_MAX: usize = 3;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,6 +19,9 @@ pub struct DeviceTroubles {
     /// The devices with a counter in `never_restarts` that has been below its last good total for a day, by metric.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub low_counters: BTreeMap<String, AffectedDevices>,
+    /// The devices that have only some of the metrics that a rule reads as `latest`, by rule.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub incomplete: BTreeMap<String, IncompleteDevices>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +37,10 @@ pub struct AffectedDevices {
 impl DeviceTroubles {
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.refused.is_empty() && self.failing_labels.is_empty() && self.low_counters.is_empty()
+        self.refused.is_empty()
+            && self.failing_labels.is_empty()
+            && self.low_counters.is_empty()
+            && self.incomplete.is_empty()
     }
 
     pub fn describe_low_counters(&self) -> impl Iterator<Item = String> {
@@ -57,6 +65,9 @@ impl DeviceTroubles {
             for (cause, devices) in other {
                 own.entry(cause.clone()).and_modify(|known| known.merge(devices)).or_insert_with(|| devices.clone());
             }
+        }
+        for (rule, devices) in &other.incomplete {
+            self.incomplete.entry(rule.clone()).or_default().merge(devices);
         }
     }
 }

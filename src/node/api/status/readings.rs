@@ -49,6 +49,10 @@ pub(super) fn failures(view: &View, findings: &mut Vec<Finding>) {
     for (rule, failing) in all.failing_rules {
         findings.push(Finding::new(Problem::AlarmRuleFailing, failing.describe(&rule)));
     }
+    for (rule, devices) in &all.device_troubles.incomplete {
+        let finding = if devices.split_device().is_some() { Finding::new } else { Finding::note };
+        findings.push(finding(Problem::MetricsMissing, devices.describe(rule)));
+    }
     for text in all.device_troubles.describe_low_counters() {
         findings.push(Finding::note(Problem::CounterStaysLow, text));
     }

@@ -5,6 +5,7 @@ use hotspare_readings::expression::{Budget, Evaluated, Expression, Failure, Reco
 use hotspare_readings::scan::is_equal;
 use jiff::tz::TimeZone;
 
+use super::latest::Latest;
 use crate::aggregates::Point;
 use crate::devices::{Cell, Column, Row};
 
@@ -22,6 +23,8 @@ pub(super) enum Variable {
     PreviousTime,
     /// A field of a final output.
     Window(String),
+    /// Holds the name of the metric.
+    Latest(String),
     Cell(Box<Column>),
     Listed,
 }
@@ -33,6 +36,10 @@ impl Variable {
 
     pub(super) fn is_of_reading(&self) -> bool {
         matches!(self, Self::Value | Self::Time | Self::PreviousValue | Self::PreviousTime)
+    }
+
+    pub(super) fn latest_metric(&self) -> Option<&str> {
+        if let Self::Latest(metric) = self { Some(metric) } else { None }
     }
 
     pub(super) fn window_field(&self) -> Option<&str> {
@@ -51,6 +58,7 @@ pub(super) struct Inputs<'a> {
     pub(super) previous: Option<Point>,
     /// The numbers of a final output, by name.
     pub(super) window: &'a [(&'a str, f64)],
+    pub(super) latest: Option<&'a Latest>,
 }
 
 /// The values of encoded labels. A null label is `None`.
@@ -75,6 +83,7 @@ impl<'a> Inputs<'a> {
             Variable::Value => Some(self.reading?.value),
             Variable::PreviousValue => Some(self.previous?.value),
             Variable::Window(field) => self.window_value(field),
+            Variable::Latest(metric) => Some(self.latest?.get(metric)?.value),
             Variable::Cell(column) => self.number_in(column),
             _ => None,
         }
@@ -99,7 +108,9 @@ impl<'a> Inputs<'a> {
             Variable::Listed => Value::Bool(self.row.is_listed()),
             Variable::Time => Value::Int(self.reading?.time_ms),
             Variable::PreviousTime => Value::Int(self.previous?.time_ms),
-            Variable::Value | Variable::PreviousValue | Variable::Window(_) => Value::Double(self.double(variable)?),
+            Variable::Value | Variable::PreviousValue | Variable::Window(_) | Variable::Latest(_) => {
+                Value::Double(self.double(variable)?)
+            }
         })
     }
 }

@@ -33,6 +33,8 @@ pub(crate) struct Event<'a> {
     pub(super) raised_labels: Option<&'a str>,
     /// The JSON object of the cells that the rule read when it raised the alarm.
     pub(super) cells: Option<&'a str>,
+    /// The JSON object of the values that the rule has read as `latest`.
+    pub(super) latest: Option<&'a str>,
 }
 
 /// The labels of the input, and then those of the rule.
@@ -120,6 +122,9 @@ impl Event<'_> {
         match self.value {
             Some(value) => write_double(text, value),
             None => write_optional(text, None),
+        }
+        if let Some(latest) = self.latest {
+            _ = write!(text, r#","latest":{latest}"#);
         }
         text.extend_from_slice(b",\"labels\":");
         let rule = alarms.rule(rule);

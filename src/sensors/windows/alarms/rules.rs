@@ -11,6 +11,7 @@ use hotspare_types::InputPartition;
 use serde::{Deserialize, Serialize};
 
 use super::condition::{Conditions, Dialect, Variable};
+use super::latest::Held;
 use crate::devices::{ColumnLabels, Schema};
 
 /// The default of `input.alarm_retention`.
@@ -24,6 +25,8 @@ const OUTAGE_DIVISOR: i64 = 5;
 pub enum Kind {
     Silence,
     Readings,
+    /// Reads the latest values of a device's metrics.
+    Latest,
     /// Holds the index of the `[[window]]`.
     Windows(u8),
 }
@@ -44,6 +47,8 @@ pub struct Rule {
     pub name: Arc<str>,
     pub kind: Kind,
     pub(super) metrics: Option<Vec<String>>,
+    /// The metrics that the conditions read as `latest`, in order.
+    pub latest_metrics: Vec<String>,
     /// `None` for a rule on silence.
     pub(crate) conditions: Option<Conditions>,
     /// The value of `silent` or `for`, or 0.
@@ -71,7 +76,7 @@ impl Rule {
     pub fn watches(&self, metric: Option<&str>) -> bool {
         match &self.metrics {
             Some(names) => metric.is_some_and(|metric| contains(names, metric)),
-            None => metric.is_none() == (self.kind == Kind::Silence),
+            None => metric.is_none() == matches!(self.kind, Kind::Silence | Kind::Latest),
         }
     }
 
@@ -130,6 +135,10 @@ pub struct Alarms {
     rules: Arc<[Rule]>,
     /// Whether some rule watches whole devices.
     has_device_rule: bool,
+    /// Whether one of those is a `silent` rule.
+    has_device_silence: bool,
+    /// Each metric that is read as `latest`, in order, with a bit for each rule that reads it.
+    readers: Vec<(String, u64)>,
     /// The metrics that rules watch, or `None` for all.
     watched_metrics: Option<Vec<String>>,
     /// The names of the `[[input.label]]` tables.
@@ -167,6 +176,11 @@ impl Alarms {
     ) -> Self {
         let outage_min_ms = rules.iter().filter(|rule| rule.has_deadline()).map(Rule::outage_min_ms).min();
         let has_device_rule = rules.iter().any(|rule| rule.watches(None));
+        let has_device_silence = rules.iter().any(|rule| rule.watches(None) && rule.kind == Kind::Silence);
+        let mut readers = BTreeMap::<_, u64>::new();
+        for (index, rule) in (0..u64::BITS).zip(&rules) {
+            rule.latest_metrics.iter().for_each(|metric| *readers.entry(metric.clone()).or_default() |= 1 << index);
+        }
         let on_series = rules.iter().filter(|rule| !rule.watches(None));
         let watched_metrics =
             on_series.map(|rule| rule.metrics.clone()).collect::<Option<Vec<_>>>().map(|all| all.concat());
@@ -178,6 +192,8 @@ impl Alarms {
             has_filters: rules.iter().any(Rule::has_filter),
             rules: rules.into(),
             has_device_rule,
+            has_device_silence,
+            readers: Vec::from_iter(readers),
             watched_metrics,
             labels,
             source: None,
@@ -208,9 +224,10 @@ impl Alarms {
         self.rules.iter().find(|rule| *rule.name == *name)
     }
 
-    /// Whether a `silent` rule watches subjects with this metric that no rule watched before.
+    /// Whether a `silent` rule watches subjects with this metric, of which the rules before need not have created all.
     pub(crate) fn adds_silence(&self, before: &Self, metric: Option<&str>) -> bool {
-        self.watches(metric) && !before.has_rule_for(metric) && self.watching(metric).any(|it| it.kind == Kind::Silence)
+        let had_all = if metric.is_none() { before.has_device_silence } else { before.has_rule_for(metric) };
+        self.watches(metric) && !had_all && self.watching(metric).any(|it| it.kind == Kind::Silence)
     }
 
     #[inline]
@@ -246,7 +263,48 @@ impl Alarms {
 
     /// Whether a subject with this metric has a rule, and the mapping can still produce it.
     pub(crate) fn watches(&self, metric: Option<&str>) -> bool {
-        self.has_rule_for(metric) && self.metrics.as_ref().zip(metric).is_none_or(|(all, it)| all.contains(it))
+        self.has_rule_for(metric) && metric.is_none_or(|metric| self.is_mapped(metric))
+    }
+
+    pub(super) fn is_mapped(&self, metric: &str) -> bool {
+        self.metrics.as_ref().is_none_or(|all| all.contains(metric))
+    }
+
+    #[inline(always)]
+    pub(crate) fn has_latest_rule(&self) -> bool {
+        !self.readers.is_empty()
+    }
+
+    /// The metrics that rules read as `latest`, in order.
+    pub(crate) fn latest_metrics(&self) -> impl Iterator<Item = &str> {
+        self.readers.iter().map(|(metric, _)| metric.as_str())
+    }
+
+    /// Whether a reading of this metric creates the subject of its device.
+    pub(crate) fn creates_device(&self, metric: &str) -> bool {
+        self.has_device_silence || self.latest_index(metric).is_some()
+    }
+
+    /// The position of a metric in [`Self::latest_metrics`].
+    #[inline]
+    pub(crate) fn latest_index(&self, metric: &str) -> Option<usize> {
+        self.readers.iter().position(|(name, _)| is_equal(name.as_bytes(), metric.as_bytes()))
+    }
+
+    /// A bit for each rule that reads this metric as `latest`.
+    #[inline]
+    pub(super) fn readers_of(&self, metric: &str) -> u64 {
+        self.latest_index(metric).map_or(0, |index| self.readers[index].1)
+    }
+
+    pub(super) fn readers_of_any<'a>(&self, values: impl Iterator<Item = &'a Held>) -> u64 {
+        values.fold(0, |readers, held| readers | self.readers_of(&held.metric))
+    }
+
+    /// The rules that have a bit in `readers`.
+    #[inline]
+    pub(super) fn rules_in(&self, readers: u64) -> impl Iterator<Item = &Rule> {
+        self.rules.iter().enumerate().filter(move |(index, _)| readers >> index & 1 == 1).map(|(_, rule)| rule)
     }
 
     /// The values of `silent` or `for` in the rules of one kind.
@@ -287,12 +345,18 @@ impl Alarms {
 }
 
 impl Kind {
+    /// Whether a verdict comes with a reading, and holds until the next one.
+    pub(crate) fn judges_readings(self) -> bool {
+        matches!(self, Self::Readings | Self::Latest)
+    }
+
     /// The number that stands for the kind in the changelog.
     pub(crate) fn code(self) -> u8 {
         match self {
             Self::Silence => 0,
             Self::Readings => 1,
             Self::Windows(index) => 2 + index,
+            Self::Latest => u8::MAX,
         }
     }
 
@@ -300,6 +364,7 @@ impl Kind {
         match code {
             0 => Self::Silence,
             1 => Self::Readings,
+            u8::MAX => Self::Latest,
             _ => Self::Windows(code - 2),
         }
     }

@@ -8,10 +8,13 @@ use hotspare_readings::expression::{Budget, Expression, RecordBudget, Value};
 use serde::{Deserialize, Serialize};
 
 use super::condition::{Conditions, Dialect, Evaluation, Inputs, Variable};
+use super::latest::{Held, Latest};
+use super::order::Followed;
 use super::rules::{Alarms, Kind, Rule, SignOfLife};
 use crate::aggregates::{Aggregates, Point};
 use crate::devices::{ColumnLabels, Schema, is_identifier};
 
+/// A set of rules fits into the bits of a `u64`.
 const RULES_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 64;
 /// The limit for the summary, and for all fixed labels together. Every event repeats them.
@@ -29,7 +32,7 @@ pub struct AlarmSection {
     /// The metrics to watch. Default: all. With `silent`, the default is to watch each device as a whole.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metrics: Option<Vec<String>>,
-    /// The condition that raises the alarm, such as `value > -15` or `window.mean > 20`.
+    /// The condition that raises the alarm, such as `value > -15`, `window.mean > 20` or `latest.valve == 1 && latest.flow < 0.5`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub raise: Option<String>,
     /// The condition that clears the alarm. Default: `raise` is false.
@@ -109,6 +112,7 @@ impl AlarmSection {
             name: self.name.as_str().into(),
             kind: Kind::Silence,
             metrics: self.metrics.clone(),
+            latest_metrics: Vec::new(),
             conditions: None,
             wait_ms: 0,
             sign_of_life: self.sign_of_life.unwrap_or_default(),
@@ -147,7 +151,9 @@ impl AlarmSection {
         let conditions = Conditions { raise: raise?, clear };
         let kind = self.kind(&conditions, context).map_err(|(name, message)| errors.add(&key(name), message)).ok()?;
         let reads_table = conditions.variables().any(|variable| context.is_in_table(variable));
-        Some(Rule { kind, conditions: Some(conditions), reads_table, wait_ms, ..rule })
+        let latest_metrics = BTreeSet::from_iter(conditions.variables().filter_map(Variable::latest_metric));
+        let latest_metrics = latest_metrics.into_iter().map(str::to_owned).collect();
+        Some(Rule { kind, latest_metrics, conditions: Some(conditions), reads_table, wait_ms, ..rule })
     }
 
     fn check_texts(&self, key: &dyn Fn(&str) -> String, context: &Context<'_>, errors: &mut Errors) {
@@ -168,9 +174,16 @@ impl AlarmSection {
 
     /// The error holds the key at fault.
     fn kind(&self, conditions: &Conditions, context: &Context<'_>) -> Result<Kind, (&'static str, String)> {
-        if !conditions.variables().any(|variable| variable.window_field().is_some()) {
+        let reads_window = conditions.variables().any(|variable| variable.window_field().is_some());
+        if self.window.is_some() && !reads_window {
             let unused = "has no effect, because no condition reads a window; use a field such as window.mean";
-            return if self.window.is_some() { Err(("window", unused.to_owned())) } else { Ok(Kind::Readings) };
+            return Err(("window", unused.to_owned()));
+        }
+        if conditions.variables().any(|variable| variable.latest_metric().is_some()) {
+            return self.check_latest(conditions).map(|()| Kind::Latest);
+        }
+        if !reads_window {
+            return Ok(Kind::Readings);
         }
         if conditions.variables().any(Variable::is_of_reading) {
             return Err((
@@ -186,6 +199,26 @@ impl AlarmSection {
             _ => ("window", format!("must name one of the windows: {names:?}")),
         })
     }
+
+    fn check_latest(&self, conditions: &Conditions) -> Result<(), (&'static str, String)> {
+        if self.metrics.is_some() {
+            return Err((
+                "metrics",
+                "a rule with latest names its metrics by reading them; remove this key".to_owned(),
+            ));
+        }
+        let is_of_series = |variable: &Variable| {
+            matches!(variable, Variable::Value | Variable::Metric | Variable::Window(_)) || variable.is_previous()
+        };
+        match conditions.iter().find(|(_, condition)| condition.variables().iter().any(is_of_series)) {
+            Some((key, _)) => Err((
+                key,
+                "a rule with latest cannot use value, metric, previous or window; read each value as latest.METRIC"
+                    .to_owned(),
+            )),
+            None => Ok(()),
+        }
+    }
 }
 
 impl Context<'_> {
@@ -199,7 +232,11 @@ impl Context<'_> {
 
     fn filter(&self, text: &str) -> Result<Expression<Variable>, String> {
         let filter = self.condition(text)?;
-        if filter.variables().iter().any(|it| it.is_of_reading() || it.window_field().is_some()) {
+        if filter
+            .variables()
+            .iter()
+            .any(|it| it.is_of_reading() || matches!(it, Variable::Window(_) | Variable::Latest(_)))
+        {
             return Err(
                 "can use only topic, device, metric, labels.NAME and row.COLUMN; put the rest into raise".to_owned()
             );
@@ -212,7 +249,12 @@ impl Context<'_> {
         // A trial finds the most common mistake, a formula without a comparison.
         let point = Some(Point { time_ms: 0, value: 1.0 });
         let window: Vec<_> = condition.variables().iter().filter_map(|it| Some((it.window_field()?, 1.0))).collect();
-        let inputs = Inputs { reading: point, previous: point, window: &window, ..Inputs::default() };
+        let followed = Followed { time_ms: 0, value: 1.0, arrival_ms: 0 };
+        let metrics = condition.variables().iter().filter_map(Variable::latest_metric);
+        let values = metrics.map(|metric| Held { metric: metric.into(), followed, disorder: None }).collect();
+        let latest = Latest { values, ..Latest::default() };
+        let inputs =
+            Inputs { reading: point, previous: point, window: &window, latest: Some(&latest), ..Inputs::default() };
         let trial = Evaluation { inputs, dialect: &Dialect::default(), budget: &RecordBudget::default() };
         if condition
             .evaluate(&trial, &mut Budget::default())
@@ -233,6 +275,10 @@ impl Context<'_> {
             ("time_ms", []) => Variable::Time,
             ("previous", ["value"]) => Variable::PreviousValue,
             ("previous", ["time_ms"]) => Variable::PreviousTime,
+            ("latest", [metric]) => Variable::Latest((*metric).to_owned()),
+            ("latest", _) => {
+                return Err("needs the name of one metric, as in latest.flow or latest[\"flow rate\"]".to_owned());
+            }
             ("row", [_]) if self.schema.is_none() => {
                 return Err("needs a device table; add [devices] with key and columns".to_owned());
             }
@@ -255,7 +301,7 @@ impl Context<'_> {
             _ => {
                 return Err(
                     "unknown variable; use value, time_ms, previous.value, previous.time_ms, device, metric, topic, \
-                    labels.NAME, row.COLUMN or window.FIELD"
+                    labels.NAME, row.COLUMN, latest.METRIC or window.FIELD"
                         .to_owned(),
                 );
             }

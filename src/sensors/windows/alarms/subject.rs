@@ -7,6 +7,7 @@ use hotspare_readings::scan::is_equal;
 
 use super::condition::Inputs;
 use super::event::Event;
+use super::latest::{Gap, Latest, Pace};
 use super::order::{Disorder, Followed, Heard};
 use super::rules::{Alarms, Kind, Rule, SignOfLife};
 
@@ -35,6 +36,8 @@ pub(crate) struct Subject {
     pub(crate) exclusions: Option<Arc<[Exclusion]>>,
     pub(crate) followed: Option<Followed>,
     pub(crate) disorder: Option<Box<Disorder>>,
+    /// What a device holds for the rules that read `latest`.
+    pub(crate) latest: Option<Box<Latest>>,
     pub(crate) labels: Box<[u8]>,
     /// The number of alarms that were raised.
     pub(crate) raises: u64,
@@ -64,6 +67,8 @@ pub(crate) struct Alarm {
     pub(crate) since_ms: i64,
     /// `None` while the duration runs.
     pub(crate) raised: Option<Raised>,
+    /// Only for a duration on `latest`.
+    pub(crate) pace: Option<Pace>,
 }
 
 impl Alarm {
@@ -72,9 +77,24 @@ impl Alarm {
         self.raised.as_ref().map_or(Some(self.since_ms), |raised| raised.clearing_ms)
     }
 
-    /// Whether this is a running duration on readings.
+    pub(super) fn has_duration(&self) -> bool {
+        self.waiting_since_ms().is_some()
+    }
+
+    /// Whether this is a running duration on the readings of a series.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.kind == Kind::Readings && self.waiting_since_ms().is_some()
+        self.kind == Kind::Readings && self.has_duration()
+    }
+
+    /// Moves the running duration, if any, with a clock that has stepped.
+    pub(super) fn move_duration(&mut self, step_ms: i64) {
+        let since_ms = match &mut self.raised {
+            Some(raised) => raised.clearing_ms.as_mut(),
+            None => Some(&mut self.since_ms),
+        };
+        for time_ms in since_ms.into_iter().chain(self.pace.as_mut().map(|pace| &mut pace.time_ms)) {
+            *time_ms = time_ms.saturating_add(step_ms);
+        }
     }
 }
 
@@ -87,6 +107,8 @@ pub(crate) struct Raised {
     pub(crate) labels: Option<Arc<str>>,
     /// The JSON object of the cells that the rule has read.
     pub(crate) cells: Option<Arc<str>>,
+    /// The JSON object of the values that the rule has read as `latest`.
+    pub(crate) latest: Option<Arc<str>>,
     /// The start of the running `clear_for`.
     pub(crate) clearing_ms: Option<i64>,
     /// The time of the first change of the device table after which that duration was running.
@@ -136,13 +158,33 @@ impl Subject {
     }
 
     #[inline]
-    fn alarm(&self, rule: &Rule) -> Option<&Alarm> {
+    pub(super) fn alarm(&self, rule: &Rule) -> Option<&Alarm> {
         self.alarms.iter().find(|alarm| alarm.rule == rule.name)
     }
 
     #[inline]
     pub(super) fn is_open(&self, rule: &Rule) -> bool {
         self.alarm(rule).is_some_and(|alarm| alarm.raised.is_some())
+    }
+
+    /// The newest reading that a rule has read. `None` while it lacks one.
+    #[inline]
+    pub(crate) fn newest(&self, rule: &Rule) -> Option<Followed> {
+        if rule.kind == Kind::Latest { self.latest.as_ref()?.newest(&rule.latest_metrics) } else { self.followed }
+    }
+
+    /// The followed reading, and those that a device holds for each metric.
+    pub(crate) fn all_followed(&self) -> impl Iterator<Item = Followed> {
+        let values = self.latest.iter().flat_map(|latest| &latest.values);
+        values.map(|held| held.followed).chain(self.followed)
+    }
+
+    pub(super) fn latest_json(&self, rule: &Rule) -> Option<String> {
+        Some(self.latest.as_ref().filter(|_| rule.kind == Kind::Latest)?.json(&rule.latest_metrics))
+    }
+
+    pub(crate) fn gaps(&self) -> &[Gap] {
+        self.latest.as_ref().map_or(&[], |latest| &latest.gaps)
     }
 
     /// The start of the running duration.
@@ -178,8 +220,7 @@ impl Subject {
         let Some(last) = self.followed.as_mut() else { return };
         let time_ms = heard.reading.time_ms - last.elapsed_ms(heard.arrival_ms);
         for alarm in self.alarms.iter_mut().filter(|alarm| alarm.is_waiting()) {
-            let since_ms = alarm.raised.as_mut().and_then(|it| it.clearing_ms.as_mut()).unwrap_or(&mut alarm.since_ms);
-            *since_ms = since_ms.saturating_add(time_ms.saturating_sub(last.time_ms));
+            alarm.move_duration(time_ms.saturating_sub(last.time_ms));
         }
         last.time_ms = time_ms;
     }
@@ -187,11 +228,18 @@ impl Subject {
     /// Moves all later arrivals back to this time.
     pub(crate) fn set_back(&mut self, to_ms: i64) {
         self.active_ms = self.active_ms.min(to_ms);
-        if let Some(followed) = &mut self.followed {
-            followed.arrival_ms = followed.arrival_ms.min(to_ms);
+        let values = self.latest.iter_mut().flat_map(|latest| &mut latest.values);
+        let values = values.map(|held| (Some(&mut held.followed), &mut held.disorder));
+        for (followed, disorder) in values.chain([(self.followed.as_mut(), &mut self.disorder)]) {
+            if let Some(followed) = followed {
+                followed.arrival_ms = followed.arrival_ms.min(to_ms);
+            }
+            if let Some(disorder) = disorder {
+                disorder.behind.take_if(|behind| behind.anchor.arrival_ms > to_ms);
+            }
         }
-        if let Some(disorder) = &mut self.disorder {
-            disorder.behind.take_if(|behind| behind.anchor.arrival_ms > to_ms);
+        for pace in self.alarms.iter_mut().flat_map(|alarm| &mut alarm.pace) {
+            pace.arrival_ms = pace.arrival_ms.min(to_ms);
         }
         for exclusion in self.exclusions.iter_mut().flat_map(Arc::make_mut) {
             exclusion.ended_ms = exclusion.ended_ms.map(|ended_ms| ended_ms.min(to_ms));
@@ -227,7 +275,7 @@ impl Subject {
 
     /// The `raised` event of an open alarm.
     pub(crate) fn event<'a>(&'a self, key: SubjectKey<'a>, alarm: &'a Alarm) -> Option<Event<'a>> {
-        let Raised { time_ms, number, value, ref labels, ref cells, .. } = *alarm.raised.as_ref()?;
+        let Raised { time_ms, number, value, ref labels, ref cells, ref latest, .. } = *alarm.raised.as_ref()?;
         Some(Event {
             rule: &alarm.rule,
             is_raised: true,
@@ -242,6 +290,7 @@ impl Subject {
             labels: &self.labels,
             raised_labels: labels.as_deref(),
             cells: cells.as_deref(),
+            latest: latest.as_deref(),
         })
     }
 
@@ -266,13 +315,17 @@ impl Subject {
                     let (end_ms, followed) = self.duration_end_ms(rule).zip(self.followed)?;
                     (followed.arrival_ms, end_ms.saturating_sub(followed.time_ms))
                 }
+                Kind::Latest => {
+                    let (end_ms, pace) = self.duration_end_ms(rule).zip(self.alarm(rule)?.pace)?;
+                    (pace.arrival_ms, end_ms.saturating_sub(pace.time_ms))
+                }
                 Kind::Silence | Kind::Windows(_) => return None,
             };
             Some((wait_end(Some(rule), start_ms, wait_ms)?, Deadline::Rule(index)))
         });
         // Cleared alarms count too, so that no window can bring this deadline forward.
-        let kept_ms =
-            alarms.kept_ms(self.raises > 0 || self.exclusions.is_some() || self.alarms.iter().any(Alarm::is_waiting));
+        let has_alarms = self.raises > 0 || self.alarms.iter().any(Alarm::is_waiting);
+        let kept_ms = alarms.kept_ms(has_alarms || self.exclusions.is_some() || self.latest.is_some());
         let forget = wait_end(None, self.last_heard_ms(), kept_ms).map(|due_ms| (due_ms, Deadline::Forget));
         let death = match alarms.dead_after_ms() {
             Some(wait_ms) if !self.is_dead && wait_ms < kept_ms => wait_end(None, self.last_heard_ms(), wait_ms),

@@ -1,5 +1,7 @@
 //! Finds rules that are valid, but probably mistakes.
 
+use std::collections::BTreeSet;
+
 use hotspare_readings::expression::{Budget, Kind, Names, Purpose, RecordBudget, Type, Value};
 
 use super::condition::{Dialect, Evaluation, Inputs, Variable};
@@ -11,9 +13,15 @@ pub(crate) fn check(rule: &Rule, topics: &Names, metrics: Option<&Names>, labels
     let mut warnings = Vec::new();
     let name = &rule.name;
     if let Some(metrics) = metrics {
-        for metric in rule.metrics.iter().flatten().filter(|metric| !metrics.contains(metric)) {
+        let listed = rule.metrics.iter().flatten().map(|metric| ("metrics", metric.as_str()));
+        let read = rule.conditions().flat_map(|(key, condition)| {
+            condition.variables().iter().filter_map(move |variable| Some((key, variable.latest_metric()?)))
+        });
+        for (key, metric) in
+            BTreeSet::from_iter(read).into_iter().chain(listed).filter(|(_, metric)| !metrics.contains(metric))
+        {
             warnings.push(format!(
-                "alarm.{name}.metrics: {metric:?} matches no metric, so it raises no alarm: {metrics}. Repair: correct the name"
+                "alarm.{name}.{key}: {metric:?} matches no metric, so it raises no alarm: {metrics}. Repair: correct the name"
             ));
         }
     }
@@ -42,13 +50,27 @@ pub(crate) fn check(rule: &Rule, topics: &Names, metrics: Option<&Names>, labels
         },
         Variable::Listed => Kind::Bool.into(),
         Variable::Time | Variable::PreviousTime => Kind::Int.into(),
-        Variable::Value | Variable::PreviousValue | Variable::Window(_) => Kind::Double.into(),
+        Variable::Value | Variable::PreviousValue | Variable::Window(_) | Variable::Latest(_) => Kind::Double.into(),
     };
     for (key, condition) in rule.conditions() {
         let messages = condition.check(Purpose::Condition, type_of);
         warnings.extend(messages.iter().map(|message| format!("alarm.{name}.{key}: {message}")));
     }
     warnings
+}
+
+/// Finds a rule whose metrics all exist, but in no single topic. `topics` has the metrics of each, if its mapping names them.
+pub(crate) fn check_topics(rule: &Rule, topics: &[Option<BTreeSet<String>>]) -> Option<String> {
+    let topics: Vec<_> = topics.iter().map(Option::as_ref).collect::<Option<_>>()?;
+    let metrics = &rule.latest_metrics;
+    let all_exist = metrics.iter().all(|metric| topics.iter().any(|topic| topic.contains(metric)));
+    let are_together = topics.iter().any(|topic| metrics.iter().all(|metric| topic.contains(metric)));
+    (all_exist && !are_together).then(|| {
+        format!(
+            "alarm.{}: no topic has all of {metrics:?}, so it raises no alarm. Repair: send them to one topic, with the device as the key",
+            rule.name
+        )
+    })
 }
 
 /// Finds a rule that only a window without a reading can raise.

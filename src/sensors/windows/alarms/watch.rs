@@ -1,5 +1,6 @@
 //! How readings, windows, log time and new rules change the alarms of a subject.
 
+mod latest;
 mod rows;
 mod windows;
 
@@ -97,8 +98,16 @@ impl<O: Observer> Watch<'_, O> {
                         continue;
                     }
                     let reading = Some(Point { time_ms, value });
-                    let inputs =
-                        Inputs { device, metric, labels, row: self.row_for(rule), reading, previous, window: &[] };
+                    let inputs = Inputs {
+                        device,
+                        metric,
+                        labels,
+                        row: self.row_for(rule),
+                        reading,
+                        previous,
+                        window: &[],
+                        latest: None,
+                    };
                     let evaluation = Evaluation { inputs, dialect: &self.alarms.dialect, budget: self.budget };
                     let verdict = conditions.judge(&evaluation, self.subject.is_open(rule));
                     self.apply(rule, &verdict, time_ms, cause);
@@ -169,22 +178,23 @@ impl<O: Observer> Watch<'_, O> {
             if self.subject.is_selected(key, alarms, rule, labels) != Some(true) {
                 self.clear(&rule.name, "rule_removed", Cause::at(now_ms.max(self.subject.active_ms)));
             } else if let Some((verdict, cause)) = self.judge_held(rule, now_ms) {
-                self.apply(rule, &verdict, cause.time_ms, cause);
+                self.apply_held(rule, &verdict, cause, now_ms);
             }
         }
     }
 
-    /// The verdict of a rule on readings about the value that the subject holds at `now_ms`.
+    /// The verdict of a rule on readings about what the subject holds at `now_ms`.
     fn judge_held(&self, rule: &Rule, now_ms: i64) -> Option<(Verdict, Cause<'static>)> {
-        let (Kind::Readings, Some(conditions)) = (rule.kind, &rule.conditions) else { return None };
-        let held = self.subject.followed?;
+        let conditions = rule.conditions.as_ref().filter(|_| rule.kind.judges_readings())?;
+        let held = self.subject.newest(rule)?;
         let reading = Some(Point { time_ms: held.time_ms, value: held.value });
-        let inputs = Inputs { reading, row: self.row_for(rule), ..self.key.inputs(&self.subject.labels) };
+        let latest = self.subject.latest.as_deref();
+        let inputs = Inputs { reading, latest, row: self.row_for(rule), ..self.key.inputs(&self.subject.labels) };
         let evaluation = Evaluation { inputs, dialect: &self.alarms.dialect, budget: &RecordBudget::default() };
         let time_ms = held.time_ms.saturating_add(held.elapsed_ms(now_ms));
         Some((
             conditions.judge(&evaluation, self.subject.is_open(rule)),
-            Cause { value: Some(held.value), ..Cause::at(time_ms) },
+            Cause { value: self.key.metric.and(Some(held.value)), ..Cause::at(time_ms) },
         ))
     }
 
@@ -250,7 +260,8 @@ impl<O: Observer> Watch<'_, O> {
 
     fn end_duration(&mut self, rule: &Rule) {
         let Some(end_ms) = self.subject.duration_end_ms(rule) else { return };
-        let cause = Cause { value: self.subject.followed.map(|followed| followed.value), ..Cause::at(end_ms) };
+        let value = self.key.metric.and(self.subject.followed).map(|followed| followed.value);
+        let cause = Cause { value, ..Cause::at(end_ms) };
         match self.subject.pending_since_ms(rule) {
             Some(since_ms) => self.set(rule, since_ms, Some(cause)),
             None => self.clear(&rule.name, "condition", cause),
@@ -260,16 +271,21 @@ impl<O: Observer> Watch<'_, O> {
     /// Raises an alarm, or without a cause lets its duration run.
     fn set(&mut self, rule: &Rule, since_ms: i64, cause: Option<Cause<'_>>) {
         let subject = &mut *self.subject;
-        subject.raises += u64::from(cause.is_some());
+        let raises = match &mut subject.latest {
+            Some(latest) if rule.kind == Kind::Latest => &mut latest.raises,
+            _ => &mut subject.raises,
+        };
+        *raises += u64::from(cause.is_some());
+        let raises = *raises;
         let raised = cause.map(|Cause { time_ms, value, labels, number }| {
             let write = |text: &mut _| write_labels(text, self.alarms, Some(rule), labels.unwrap_or(&subject.labels));
             let labels = self.alarms.dialect.has(Switch::RaisedLabels).then(|| as_string(write).into());
             let has_cells = rule.uses_table() && self.alarms.dialect.has(Switch::RaisedCells);
             let cells = if has_cells { cells_of(rule, self.table.row(self.key.device)) } else { None };
-            let number = number.unwrap_or(subject.raises);
-            Raised { time_ms, number, value, labels, cells, ..Raised::default() }
+            let latest = subject.latest_json(rule).map(Into::into);
+            Raised { time_ms, number: number.unwrap_or(raises), value, labels, cells, latest, ..Raised::default() }
         });
-        let alarm = Alarm { rule: Arc::clone(&rule.name), kind: rule.kind, since_ms, raised };
+        let alarm = Alarm { rule: Arc::clone(&rule.name), kind: rule.kind, since_ms, raised, pace: None };
         match subject.event(self.key, &alarm).zip(cause) {
             Some((event, cause)) => {
                 self.observer.event(&Event { labels: cause.labels.unwrap_or(event.labels), ..event })
@@ -293,7 +309,10 @@ impl<O: Observer> Watch<'_, O> {
                 self.subject.event(self.key, alarm).zip(cause(alarm))
             {
                 let (time_ms, labels) = (time_ms.max(raised.raised_ms), labels.unwrap_or(raised.labels));
-                self.observer.event(&Event { is_raised: false, reason, time_ms, value, labels, ..raised });
+                let rule = self.alarms.rule(&alarm.rule).filter(|_| reason == "condition");
+                let latest = rule.and_then(|rule| self.subject.latest_json(rule));
+                let latest = latest.as_deref();
+                self.observer.event(&Event { is_raised: false, reason, time_ms, value, labels, latest, ..raised });
             }
         }
         self.subject.alarms.retain(|alarm| cause(alarm).is_none());
@@ -310,14 +329,20 @@ impl<O: Observer> Watch<'_, O> {
         self.clear_where("rule_removed", |alarm| {
             (is_gone || !Subject::is_watched(alarm, alarms, metric)).then_some(cause)
         });
+        self.drop_unused_values(cause);
     }
 
     /// Takes back what readings after `to_ms` have caused.
     pub(crate) fn reset(&mut self, to_ms: i64) {
-        let is_ahead =
-            |alarm: &Alarm| alarm.kind != Kind::Silence && alarm.raised.as_ref().is_none_or(|it| it.time_ms > to_ms);
-        self.clear_where("device_reset", |alarm| is_ahead(alarm).then_some(Cause::at(i64::MIN)));
-        self.alarms.watching(self.key.metric).for_each(|rule| self.stop_clearing(rule));
+        let affected: Vec<_> = self.alarms.rules_in(self.drop_values_after(to_ms)).collect();
+        let is_affected = |name: &str, kind| kind != Kind::Latest || affected.iter().any(|rule| *rule.name == *name);
+        self.clear_where("device_reset", |alarm| {
+            let is_ahead = alarm.kind != Kind::Silence && alarm.raised.as_ref().is_none_or(|it| it.time_ms > to_ms);
+            (is_ahead && is_affected(&alarm.rule, alarm.kind)).then_some(Cause::at(i64::MIN))
+        });
+        for rule in self.alarms.watching(self.key.metric).filter(|rule| is_affected(&rule.name, rule.kind)) {
+            self.stop_clearing(rule);
+        }
         self.subject.followed = None;
         self.subject.disorder = None;
     }

@@ -8,7 +8,9 @@ use hotspare_types::bytes::{Reader, write_bytes, write_f64, write_signed, write_
 
 use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
 use crate::aggregates::Point;
-use crate::alarms::{Alarm, Behind, Disorder, Exclusion, Followed, Kind, Raised, Signs, Subject, SubjectKey};
+use crate::alarms::{
+    Alarm, Behind, Disorder, Exclusion, Followed, Gap, Held, Kind, Latest, Pace, Raised, Signs, Subject, SubjectKey,
+};
 
 /// Event times are far closer to 1970, so sums with durations cannot overflow.
 const TIME_MAX_MS: u64 = 1 << 60;
@@ -25,6 +27,9 @@ const ROW: u8 = 8;
 /// From format level 9 on.
 const RAISED_CELLS: u8 = 9;
 const CLEARING_CHANGE: u8 = 10;
+const LATEST: u8 = 11;
+const PACE: u8 = 12;
+const RAISED_LATEST: u8 = 13;
 
 /// Writes the kind, the device and, for a series, the metric.
 pub(super) fn write_key(out: &mut Vec<u8>, SubjectKey { device, metric }: SubjectKey<'_>) {
@@ -135,6 +140,35 @@ fn read_row(reader: &mut Reader<'_>) -> Option<(u64, Option<Arc<[Exclusion]>>)> 
     exclusions.is_sorted_by(|one, other| one.rule < other.rule).then_some((hash, Some(exclusions)))
 }
 
+/// Times are written relative to `base_ms`.
+fn write_latest(out: &mut Vec<u8>, latest: &Latest, base_ms: i64) {
+    write_varint(out, latest.values.len() as u64);
+    for Held { metric, followed, disorder } in &latest.values {
+        write_bytes(out, metric.as_bytes());
+        write_reading(out, *followed, base_ms);
+        write_option(out, disorder.as_deref(), write_disorder);
+    }
+    write_varint(out, latest.raises);
+    write_varint(out, latest.gaps.len() as u64);
+    for Gap { rule, metric } in &latest.gaps {
+        write_bytes(out, rule.as_bytes());
+        write_bytes(out, metric.as_bytes());
+    }
+}
+
+fn read_latest(reader: &mut Reader<'_>, base_ms: i64) -> Option<Box<Latest>> {
+    let values = (0..reader.varint()?).map(|_| {
+        let metric = short_text(reader.bytes()?)?.into();
+        Some(Held { metric, followed: read_reading(reader, base_ms)?, disorder: read_option(reader, read_disorder)? })
+    });
+    let values = values.collect::<Option<_>>()?;
+    let raises = reader.varint().filter(|raises| *raises <= COUNTER_MAX)?;
+    let gaps = (0..reader.varint()?)
+        .map(|_| Some(Gap { rule: short_text(reader.bytes()?)?.into(), metric: short_text(reader.bytes()?)?.into() }));
+    let latest = Latest { values, raises, gaps: gaps.collect::<Option<_>>()? };
+    latest.values.is_sorted_by(|one, other| one.metric < other.metric).then(|| Box::new(latest))
+}
+
 /// Version 2 begins with the subject's [`Disorder`].
 pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
     match &subject.disorder {
@@ -161,21 +195,27 @@ pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
         out.push(ROW);
         write_row(out, subject);
     }
+    write_tagged(out, LATEST, subject.latest.as_deref(), |out, latest| write_latest(out, latest, subject.active_ms));
     write_option(out, subject.followed, |out, followed| write_reading(out, followed, subject.active_ms));
     write_bytes(out, &subject.labels);
     write_varint(out, subject.raises);
-    for Alarm { rule, kind, since_ms, raised } in &subject.alarms {
+    for Alarm { rule, kind, since_ms, raised, pace } in &subject.alarms {
         write_bytes(out, rule.as_bytes());
         out.push(kind.code());
         write_signed(out, *since_ms);
+        write_tagged(out, PACE, *pace, |out, Pace { time_ms, arrival_ms }| {
+            write_signed(out, time_ms);
+            write_signed(out, arrival_ms);
+        });
         write_option(out, raised.as_ref(), |out, raised| {
-            let Raised { time_ms, number, value, labels, cells, clearing_ms, clearing_change_ms } = raised;
+            let Raised { time_ms, number, value, labels, cells, latest, clearing_ms, clearing_change_ms } = raised;
             write_signed(out, *time_ms);
             write_varint(out, *number);
             write_tagged(out, RAISED_LABELS, labels.as_deref().map(str::as_bytes), write_bytes);
             write_tagged(out, CLEARING, *clearing_ms, write_signed);
             write_tagged(out, RAISED_CELLS, cells.as_deref().map(str::as_bytes), write_bytes);
             write_tagged(out, CLEARING_CHANGE, *clearing_change_ms, write_signed);
+            write_tagged(out, RAISED_LATEST, latest.as_deref().map(str::as_bytes), write_bytes);
             write_option(out, *value, write_f64);
         });
     }
@@ -197,12 +237,15 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
         u32::try_from(reader.varint()?).ok().filter(|count| *count > 0)
     })?;
     let (row_hash, exclusions) = read_tagged(reader, ROW, read_row)?.unwrap_or_default();
+    let latest = read_tagged(reader, LATEST, |reader| read_latest(reader, active_ms))?;
     let followed = read_option(reader, |reader| read_reading(reader, active_ms))?;
     let (labels, raises) = (reader.bytes()?.into(), reader.varint().filter(|raises| *raises <= COUNTER_MAX)?);
     let mut alarms = Vec::new();
     while !reader.is_at_end() {
         let (rule, kind) = (short_text(reader.bytes()?)?.into(), Kind::from_code(reader.byte()?));
         let since_ms = reader.signed().filter(|ms| kind == Kind::Silence || ms.unsigned_abs() <= TIME_MAX_MS)?;
+        let pace =
+            read_tagged(reader, PACE, |reader| Some(Pace { time_ms: reader.signed()?, arrival_ms: reader.signed()? }))?;
         let raised = read_option(reader, |reader| {
             Some(Raised {
                 time_ms: reader.signed()?,
@@ -211,10 +254,11 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
                 clearing_ms: read_tagged(reader, CLEARING, Reader::signed)?,
                 cells: read_tagged(reader, RAISED_CELLS, read_text)?,
                 clearing_change_ms: read_tagged(reader, CLEARING_CHANGE, Reader::signed)?,
+                latest: read_tagged(reader, RAISED_LATEST, read_text)?,
                 value: read_option(reader, Reader::double)?,
             })
         })?;
-        alarms.push(Alarm { rule, kind, since_ms, raised });
+        alarms.push(Alarm { rule, kind, since_ms, raised, pace });
     }
     alarms.is_sorted_by(|a, b| a.rule < b.rule).then_some(Subject {
         active_ms,
@@ -226,6 +270,7 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
         exclusions,
         followed,
         disorder,
+        latest,
         labels,
         raises,
         alarms,
@@ -261,9 +306,10 @@ mod tests {
             signs: None,
             followed: Some(Followed { time_ms: 9, value: 2.0, arrival_ms: 10 }),
             disorder: None,
+            latest: None,
             labels: b"n".as_slice().into(),
             raises: 1,
-            alarms: vec![Alarm { rule: "a".into(), kind: Kind::Windows(1), since_ms: 2, raised }],
+            alarms: vec![Alarm { rule: "a".into(), kind: Kind::Windows(1), since_ms: 2, raised, pace: None }],
         }
     }
 
@@ -344,11 +390,34 @@ mod tests {
         assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(listed()));
     }
 
+    fn with_latest() -> Subject {
+        let held =
+            Held { metric: "v".into(), followed: Followed { time_ms: 9, value: 0.0, arrival_ms: 10 }, disorder: None };
+        let gaps = vec![Gap { rule: "b".into(), metric: "f".into() }];
+        let raised = Some(Raised { time_ms: 3, number: 1, latest: Some("{}".into()), ..Raised::default() });
+        let pace = Some(Pace { time_ms: 4, arrival_ms: 5 });
+        Subject {
+            latest: Some(Box::new(Latest { values: [held].into_iter().collect(), raises: 1, gaps })),
+            followed: None,
+            alarms: vec![Alarm { rule: "a".into(), kind: Kind::Latest, since_ms: 2, raised, pace }],
+            ..sample()
+        }
+    }
+
+    #[test]
+    fn the_bytes_of_latest_values_stay() {
+        let latest = [&[11, 1, 1, b'v', 1][..], &[0; 8], &[0, 0, 1, 1, 1, b'b', 1, b'f']].concat();
+        let alarm = [1, b'a', 255, 4, 12, 8, 10, 1, 6, 1, 13, 2, b'{', b'}', 0];
+        let bytes = [&[1, 20][..], &latest, &[0, 1, b'n', 1], &alarm].concat();
+        assert_eq!(encoded(&with_latest()), bytes);
+        assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(with_latest()));
+    }
+
     proptest! {
         #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn a_changed_byte_round_trips_or_is_refused(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
-            for mut bytes in [encoded(&sample()), encoded(&disordered()), encoded(&tagged()), encoded(&listed())] {
+            for mut bytes in [sample(), disordered(), tagged(), listed(), with_latest()].iter().map(encoded) {
                 *at.get_mut(&mut bytes) = byte;
                 if let Ok(subject) = decode_subject(&[kind::SUBJECT], &bytes) {
                     prop_assert_eq!(encoded(&subject), bytes);

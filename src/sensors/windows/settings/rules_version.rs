@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::window::{WindowSettings, ZoneEra};
 use super::{Change, ReconfigureError, Settings, level_4, zones};
-use crate::alarms::Rule;
+use crate::alarms::{Kind, Rule};
 use crate::window::Shape;
 
 /// The rules version and the zone database of this program, such as `1/2027a`.
@@ -177,6 +177,8 @@ impl Settings {
         if self.devices().is_some_and(|schema| !schema.headers.is_empty()) {
             found.insert("devices.headers".to_owned());
         }
+        let with_latest = self.alarms.rules().iter().filter(|rule| rule.kind == Kind::Latest);
+        found.extend(with_latest.map(|rule| format!("latest in alarm.{}", rule.name)));
         found
     }
 

@@ -27,7 +27,9 @@ impl Settings {
     /// The shortest silence of a device that has an effect. `for` says little about how often devices send, so it counts last.
     pub(crate) fn shortest_silence_ms(&self) -> Option<i64> {
         let silences_ms = self.window_timeouts_ms().chain(self.alarms.waits_ms(Kind::Silence));
-        silences_ms.min().or_else(|| self.alarms.waits_ms(Kind::Readings).min())
+        silences_ms
+            .min()
+            .or_else(|| self.alarms.waits_ms(Kind::Readings).chain(self.alarms.waits_ms(Kind::Latest)).min())
     }
 
     /// A longer time in which no active has watched the input is an outage. `None` if no timeout depends on outages.

@@ -53,7 +53,7 @@ impl Settings {
                     None
                 }
             }
-            Kind::Silence => None,
+            Kind::Silence | Kind::Latest => None,
         })
     }
 
@@ -106,7 +106,9 @@ impl Settings {
             warnings.push("input.label: a changed cell of the device table changes a tag, so InfluxDB keeps an open window twice. Repair: set output.emit = \"final\"".to_owned());
         }
         let topics = self.input_section().topic_names();
+        let metrics_of_topics = Vec::from_iter(self.tables_of_topics().iter().map(|it| it.input.fixed_metrics()));
         for rule in own.alarms.rules() {
+            warnings.extend(alarms::check_topics(rule, &metrics_of_topics));
             warnings.extend(alarms::check(rule, &topics, metrics.as_ref(), labels));
             if let Kind::Windows(index) = rule.kind
                 && own.windows[usize::from(index)].fill_ms.is_none()

@@ -3,6 +3,7 @@
 mod changes;
 mod emitter;
 mod failures;
+mod latest;
 
 use hotspare_readings::expression::RecordBudget;
 use hotspare_readings::{Candidate, Outcome, Reading};
@@ -11,6 +12,7 @@ use hotspare_types::PartitionId;
 use self::changes::Sweep;
 use self::emitter::{Diagnostics, Emitter, Matches};
 use self::failures::Failures;
+use self::latest::Noted;
 use super::open_batch::OpenBatch;
 use super::tables::digest::Digest;
 use super::tables::series::SeriesTable;
@@ -30,6 +32,7 @@ pub(crate) struct AlarmState {
     sweep: Sweep,
     diagnostics: Diagnostics,
     budget: RecordBudget,
+    noted: Vec<Noted>,
     /// Buffers for hashing a restored subject.
     old_value: Vec<u8>,
     scratch: Vec<u8>,
@@ -43,6 +46,7 @@ impl AlarmState {
             sweep: Sweep::default(),
             diagnostics: Diagnostics::default(),
             budget: RecordBudget::default(),
+            noted: Vec::new(),
             old_value: Vec::new(),
             scratch: Vec::new(),
         }
@@ -72,6 +76,12 @@ impl AlarmState {
     #[inline]
     pub(crate) fn set_spent_steps(&mut self, steps: usize) {
         self.budget = RecordBudget::with_spent(steps);
+    }
+
+    /// Call it before each part of a record.
+    #[inline]
+    pub(crate) fn clear_noted(&mut self) {
+        self.noted.clear();
     }
 
     pub(crate) fn count_matches(&mut self) {
@@ -201,7 +211,7 @@ impl AlarmRunner<'_> {
     }
 
     #[inline(always)]
-    pub(crate) fn show_reading(&mut self, reading: &Reading<'_>, outcome: Outcome) {
+    fn show_reading(&mut self, reading: &Reading<'_>, outcome: Outcome) {
         if matches!(outcome, Outcome::Rejected(_)) {
             self.count_ignored(Some(reading.metric));
         } else {
@@ -259,6 +269,7 @@ impl AlarmRunner<'_> {
             .map(|(_, it)| (it.active_ms, it.alarms.is_empty() && !it.is_dead));
         let mut creates = || match outcome {
             _ if heard.is_missing || heard.is_duplicate => false,
+            _ if key.metric.is_none() && !settings.alarms().creates_device(heard.reading.metric) => false,
             Outcome::Late | Outcome::Rejected(_) => {
                 settings.has(Switch::AlarmsSeeRefusedReadings) && self.make_room_for_subject()
             }
@@ -334,7 +345,7 @@ impl AlarmRunner<'_> {
         subject.deadline(settings.alarms(), key, |rule, start_ms, wait_ms| match rule {
             Some(rule) if !stops_waits => Some(facts.restarted_wait_end_ms(start_ms, wait_ms, rule.outage_min_ms())),
             None if !stops_waits => Some(start_ms.saturating_add(wait_ms)),
-            Some(rule) if rule.kind == Kind::Readings => Some(facts.duration_end_ms(start_ms, wait_ms)),
+            Some(rule) if rule.kind.judges_readings() => Some(facts.duration_end_ms(start_ms, wait_ms)),
             _ => Some(facts.silence_end_ms(start_ms, wait_ms)).filter(|end_ms| *end_ms <= held_ms),
         })
     }

@@ -70,6 +70,10 @@ impl Store {
         self.engine.set_explaining(true);
         let mut watch = |applied: AppliedCandidate<'_>| each(applied.candidate.body, applied.explain());
         let result = self.run_steps(record, |store| store.apply_watched(record, &mut watch), between);
+        let notes = self.engine.take_notes();
+        if !notes.is_empty() {
+            each(None, notes);
+        }
         self.engine.set_explaining(false);
         result
     }

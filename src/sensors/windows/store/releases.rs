@@ -78,7 +78,8 @@ impl Store {
             // Without a reading, the active time is that of a window or of a new rule.
             holding.active_ms = Some(if subject.followed.is_some() { subject.active_ms } else { i64::MIN });
             holding.has_open_alarm = subject.open_alarms().next().is_some();
-            holding.is_raising = subject.alarms.iter().any(|alarm| alarm.raised.is_none() && alarm.is_waiting());
+            holding.is_raising =
+                subject.alarms.iter().any(|alarm| alarm.raised.is_none() && alarm.kind.judges_readings());
         }
         holding
     }

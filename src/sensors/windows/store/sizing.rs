@@ -77,7 +77,7 @@ impl<'a> Trial<'a> {
             };
             engine.raise_log_time(settings, reading.time_ms, usize::MAX);
             let outcome = engine.apply_reading(settings, &reading);
-            engine.alarm_runner(settings).show_reading(&reading, outcome);
+            engine.alarm_runner(settings).show_alone(&reading, outcome);
         }
         let batch = self.store.batch(Epoch(1), Offset(0));
         self.store.committed();
@@ -104,9 +104,13 @@ impl<'a> Trial<'a> {
 }
 
 impl SeriesCost {
-    /// The names of the metrics that the settings list. A metric whose name comes from the data is called `value`.
+    /// The names of the metrics that the settings list. A metric whose name comes from the data is called `value`. If rules read such
+    /// metrics as `latest`, theirs are the names.
     #[must_use]
     pub fn metrics(settings: &Settings) -> Vec<&str> {
+        if settings.alarms().has_latest_rule() && settings.input_section().fixed_metrics().is_none() {
+            return settings.alarms().latest_metrics().collect();
+        }
         let values = settings.input().settings.values.iter();
         let names: Vec<_> = values.map(|value| if value.name.is_empty() { "value" } else { &value.name }).collect();
         if names.is_empty() { vec!["value"] } else { names }

@@ -6,6 +6,7 @@ mod crashes;
 mod expiry;
 mod facts;
 mod formats;
+mod latest;
 mod layouts;
 mod limits;
 mod on_time;

@@ -14,6 +14,7 @@ const DATA_PROBLEMS: &[Problem] = &[
     Problem::InputRefused,
     Problem::InputSilent,
     Problem::AlarmRuleFailing,
+    Problem::MetricsMissing,
     Problem::DeliveryFailing,
     Problem::DeliveryDropped,
     Problem::IdleCloseTooShort,

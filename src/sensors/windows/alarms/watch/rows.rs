@@ -117,7 +117,7 @@ impl<O: Observer> Watch<'_, O> {
             let changes = if self.subject.is_open(rule) { verdict.clears } else { verdict.raises };
             let is_confirmed = changes == Some(true) && self.subject.duration_end_ms(rule).is_some();
             if !self.skips(rule, &labels) && !is_confirmed {
-                self.apply(rule, &verdict, cause.time_ms, cause);
+                self.apply_held(rule, &verdict, cause, now_ms);
             }
             if let Some(raised) = self.subject.raised_mut(rule).filter(|raised| raised.clearing_ms.is_some()) {
                 raised.clearing_change_ms = raised.clearing_change_ms.or(written_ms);

@@ -55,7 +55,7 @@ impl<'a> AlarmRunner<'a> {
     }
 
     pub(crate) fn reset_device(&mut self, device: &str, to_ms: i64) {
-        let is_ahead = |subject: &Subject| subject.followed.is_some_and(|followed| followed.time_ms > to_ms);
+        let is_ahead = |subject: &Subject| subject.all_followed().any(|followed| followed.time_ms > to_ms);
         for id in self.select_subjects(|key, subject| key.device == device && is_ahead(subject)).into_iter().rev() {
             self.watch(id, |watch| watch.reset(to_ms));
             self.schedule_subject(id);
@@ -139,6 +139,7 @@ impl<'a> AlarmRunner<'a> {
                 }
                 watch.follow_row(switch.time_ms, switch.written_ms);
                 watch.judge_by_row(switch.time_ms, switch.written_ms);
+                watch.note_gaps();
             });
             self.schedule_subject(id);
         }
@@ -153,7 +154,7 @@ impl<'a> AlarmRunner<'a> {
         let latest_ms = self.settings.predecessor().and_then(|before| before.change.set_back_ms).unwrap_or(i64::MAX);
         let replaced = self.replaced_rules();
         let is_ahead = subject.active_ms.max(subject.last_heard_ms()) > latest_ms
-            || subject.followed.is_some_and(|followed| followed.arrival_ms > latest_ms);
+            || subject.all_followed().any(|followed| followed.arrival_ms > latest_ms);
         let has_unused_signs = subject.signs.is_some() && !alarms.needs_signs(key.metric);
         let is_gone = !alarms.watches(key.metric);
         let has_new_rule = replaced
@@ -161,6 +162,7 @@ impl<'a> AlarmRunner<'a> {
         let has_row = alarms.schema.is_some() || subject.row_hash != 0 || subject.exclusions.is_some();
         if !(is_ahead
             || has_row
+            || subject.latest.is_some()
             || has_unused_signs
             || is_gone
             || has_new_rule
@@ -185,6 +187,7 @@ impl<'a> AlarmRunner<'a> {
                 if has_row {
                     watch.judge_by_row(now_ms, None);
                 }
+                watch.note_gaps();
             }
         });
         if is_gone {

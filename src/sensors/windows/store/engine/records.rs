@@ -27,6 +27,7 @@ impl Engine {
         self.begin_record(settings, record);
         self.record.part.begin(settings, windows_max);
         self.record.outcomes.clear();
+        self.alarms.clear_noted();
         if self.is_mid_record() {
             self.resume(settings, record);
         }
@@ -66,12 +67,18 @@ impl Engine {
                 }
             };
             index += 1;
+            if settings.alarms().has_latest_rule() {
+                self.alarm_runner(settings).note_candidate(&candidate, outcome);
+            }
             if settings.is_dead_letter(outcome) {
                 let letter = dead_letter.get_or_insert_with(DeadLetterBuilder::default);
                 letter.add(candidate.body, candidate.metric, outcome);
             }
         };
         read(settings, reader, decoded, visit);
+        if settings.alarms().has_latest_rule() && !self.is_mid_record() {
+            self.alarm_runner(settings).show_noted();
+        }
         self.open.steps += reader.spent_steps() + self.alarms.spent_steps();
         match self.unfinished.get_mut() {
             Some(unfinished) => {
@@ -108,6 +115,13 @@ impl Engine {
     pub(crate) fn set_explaining(&mut self, is_on: bool) {
         self.record.explained_steps = is_on.then(Vec::new);
         self.alarms.keep_notes();
+    }
+
+    /// What the rules have done after the last candidate of a record.
+    pub(crate) fn take_notes(&mut self) -> String {
+        let notes = self.alarms.notes().join("; ");
+        self.alarms.clear_notes();
+        notes
     }
 
     pub(crate) fn count_matches(&mut self) {

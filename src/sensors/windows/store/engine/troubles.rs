@@ -98,6 +98,9 @@ impl Engine {
             kind == Some(CounterKind::NeverRestarts) && self.series.find(&streak.device, metric).is_some()
         };
         troubles.low_counters = by_name(self.troubles.low_counters.ongoing(1, now_ms).filter(is_still_declared));
+        for (gap, devices) in self.alarms.subjects().gaps() {
+            troubles.incomplete.entry(gap.rule.to_string()).or_default().add(&gap.metric, devices);
+        }
         troubles
     }
 }

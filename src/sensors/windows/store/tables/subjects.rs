@@ -9,12 +9,12 @@ use compact_str::CompactString;
 use hotspare_readings::scan::is_equal;
 use hotspare_types::hash_table::HashTable;
 use hotspare_types::prefetch::prefetch;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::digest::EntryWriter;
 use super::timers::{Timer, Timers};
 use super::{EntryTable, EntryVisitor};
-use crate::alarms::{Subject, SubjectKey};
+use crate::alarms::{Gap, Subject, SubjectKey};
 use crate::changelog::{EntryKey, write_subject};
 use crate::store::ids::{IndexEntry, SeriesId};
 use crate::store::open_batch::OpenBatch;
@@ -60,11 +60,14 @@ impl Slot {
         subject.map_or(0, |subject| {
             let disorder = subject.disorder.as_ref().map_or(0, |disorder| disorder.heap_bytes());
             let raised = subject.alarms.iter().filter_map(|alarm| alarm.raised.as_ref());
-            let raised = raised.flat_map(|raised| raised.labels.iter().chain(&raised.cells)).map(|text| text.len());
+            let raised = raised
+                .flat_map(|raised| raised.labels.iter().chain(&raised.cells).chain(&raised.latest))
+                .map(|text| text.len());
             let signs = subject.signs.as_deref().map_or(0, size_of_val);
             names
                 + disorder
                 + signs
+                + subject.latest.as_ref().map_or(0, |latest| latest.heap_bytes())
                 + size_of_val(subject.exclusions())
                 + raised.sum::<usize>()
                 + subject.labels.len()
@@ -96,6 +99,8 @@ pub(crate) struct Subjects {
     with_open_alarms: BTreeSet<SubjectId>,
     /// The number of open alarms of each rule at the last commit.
     open_by_rule: BTreeMap<Arc<str>, u64>,
+    /// The devices that lacked a metric of a rule at the last commit. The hash of the name orders them alike in all partitions.
+    by_gap: BTreeMap<Gap, BTreeSet<(u64, SubjectId)>>,
     /// The dead subjects in the order of eviction, including the open batch. Names break ties, because ids differ between replicas.
     dead: BTreeMap<DeadKey, SubjectId>,
     heap_bytes: usize,
@@ -326,11 +331,29 @@ impl Subjects {
                 self.open_by_rule.entry(Arc::clone(&alarm.rule)).and_modify(|open| *open -= 1);
             }
         }
+        let [old_gaps, new_gaps] = [old, new].map(|subject| subject.map_or(&[][..], Subject::gaps));
+        if old_gaps != new_gaps {
+            let device = (xxh3_64(slot.device.as_bytes()), id);
+            for gap in old_gaps {
+                self.by_gap.entry(gap.clone()).or_default().remove(&device);
+            }
+            for gap in new_gaps {
+                self.by_gap.entry(gap.clone()).or_default().insert(device);
+            }
+            self.by_gap.retain(|_, devices| !devices.is_empty());
+        }
         if new.is_none() {
             self.index.remove(hash(self.seed, slot.device.as_bytes(), slot.metric.as_deref()), |it| it.slot == id.0);
             *slot = Slot::default();
             self.free.push(id);
         }
+    }
+
+    /// The devices that lacked a metric of a rule at the last commit, in order of the hashes of their names.
+    pub(crate) fn gaps(&self) -> impl Iterator<Item = (&Gap, impl ExactSizeIterator<Item = &str>)> {
+        self.by_gap
+            .iter()
+            .map(|(gap, devices)| (gap, devices.iter().map(|(_, id)| self.slots[id.index()].device.as_str())))
     }
 
     /// The number of open alarms of a rule at the last commit.
@@ -396,6 +419,7 @@ impl EntryTable for Subjects {
     fn bytes(&self) -> usize {
         let changed = self.changed.capacity() * size_of::<(SubjectId, Option<Subject>)>();
         let indices = self.index.bytes() + self.dead.len() * 2 * size_of::<(DeadKey, SubjectId)>();
-        self.slots.capacity() * size_of::<Slot>() + indices + changed + self.heap_bytes + self.timers.bytes()
+        let gaps = self.by_gap.values().map(BTreeSet::len).sum::<usize>() * 2 * size_of::<(u64, SubjectId)>();
+        self.slots.capacity() * size_of::<Slot>() + indices + gaps + changed + self.heap_bytes + self.timers.bytes()
     }
 }

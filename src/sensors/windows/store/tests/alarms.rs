@@ -22,7 +22,7 @@ const HIGH: &str = "[[alarm]]\nname = 'high'\nmetrics = ['a']\nraise = 'value > 
 const OFFLINE: &str = "[[alarm]]\nname = 'offline'\nsilent = '30m'\n";
 
 /// The rule, device, state and reason of each event.
-fn events(batch: &Batch) -> Vec<String> {
+pub(super) fn events(batch: &Batch) -> Vec<String> {
     let describe = |event: Value| {
         ["alarm", "device", "state", "reason"].map(|it| event[it].as_str().unwrap().to_owned()).join(" ")
     };
@@ -36,7 +36,7 @@ fn open(store: &Store) -> usize {
     listed
 }
 
-fn change(pair: &mut Pair, next: Arc<Settings>) {
+pub(super) fn change(pair: &mut Pair, next: Arc<Settings>) {
     pair.active.apply_change(Arc::clone(&next));
     pair.standby.reconfigure(next);
 }
@@ -53,7 +53,7 @@ fn tick(pair: &mut Pair, to_ms: i64) -> Vec<Vec<String>> {
     }
 }
 
-fn tick_minutes(pair: &mut Pair, minutes: std::ops::RangeInclusive<i64>) -> Vec<Vec<String>> {
+pub(super) fn tick_minutes(pair: &mut Pair, minutes: std::ops::RangeInclusive<i64>) -> Vec<Vec<String>> {
     minutes.flat_map(|minute| tick(pair, BASE_MS + minute * MINUTE_MS)).collect()
 }
 

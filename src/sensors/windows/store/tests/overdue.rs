@@ -243,9 +243,10 @@ prop_compose! {
         rules in subsequence(vec![
             "[[alarm]]\nname = 'long'\nraise = 'value > 3'\nfor = '15s'\n", OFFLINE, "[[alarm]]\nname = 'mean'\nraise = 'window.mean > 4'\n",
             "[[alarm]]\nname = 'no-a'\nmetrics = ['a']\nsilent = '25s'\n",
+            "[[alarm]]\nname = 'both'\nraise = 'latest.a > 3 && latest.b < 6'\nfor = '15s'\n",
             "[[alarm]]\nname = 'gone'\nsilent = '20s'\nsign_of_life = 'any_record'\n",
             "[[alarm]]\nname = 'useless'\nmetrics = ['a']\nsilent = '20s'\nsign_of_life = 'counted_reading'\n",
-        ], 0..=6),
+        ], 0..=7),
     ) -> String {
         let emit = if shape.contains("session") { "final" } else { emit };
         let (input, rules) = (input.concat(), rules.concat());

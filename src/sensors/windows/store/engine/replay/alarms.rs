@@ -158,12 +158,16 @@ impl Engine {
             event.raised_ms > raised.raised_ms || event.raised_ms == raised.raised_ms && cleared_id.is_none()
         });
         // A replayed reading can arrive long after it was sent, so its own time must be later too.
-        let is_heard = subject.and_then(|it| Some(it.followed?.time_ms.min(it.active_ms))) > Some(raised.raised_ms);
-        let is_orphaned = match (settings.alarms().rule(&raised.alarm).map(|rule| rule.kind), stage) {
+        let rule = settings.alarms().rule(&raised.alarm);
+        let heard_ms = subject.zip(rule).and_then(|(it, rule)| Some(it.newest(rule)?.time_ms.min(it.active_ms)));
+        let is_heard = heard_ms > Some(raised.raised_ms);
+        let is_orphaned = match (rule.map(|rule| rule.kind), stage) {
             // Wait, because delivery treats any event without `history` as the end of the history.
             _ if self.time().is_history() => false,
             (_, ReplayStage::Done) => true,
-            (Some(Kind::Silence), _) | (Some(Kind::Readings), ReplayStage::Timers) => has_successor || is_heard,
+            (Some(Kind::Silence), _) | (Some(Kind::Readings | Kind::Latest), ReplayStage::Timers) => {
+                has_successor || is_heard
+            }
             (_, ReplayStage::Timers) => has_successor,
             // Event time can go backwards, so the remaining input may still raise this alarm.
             _ => false,

@@ -1,0 +1,119 @@
+//! The values that a device holds for the rules that read `latest`. SEMANTICS 11.
+
+use std::sync::Arc;
+
+use compact_str::CompactString;
+use hotspare_readings::scan::is_equal;
+use hotspare_readings::text::{as_string, write_double, write_string};
+use smallvec::SmallVec;
+
+use super::order::{Disorder, Followed};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Latest {
+    /// In order of metric.
+    pub(crate) values: SmallVec<[Held; 2]>,
+    /// The number of alarms that these rules have raised. A silence does not count, because a replay need not repeat it.
+    pub(crate) raises: u64,
+    /// In order of the rules.
+    pub(crate) gaps: Vec<Gap>,
+}
+
+/// The last reading that a device has followed of one metric.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Held {
+    pub(crate) metric: CompactString,
+    pub(crate) followed: Followed,
+    pub(crate) disorder: Option<Box<Disorder>>,
+}
+
+/// Says that a rule applies to a device that has only some of its metrics, and names the first missing one.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Gap {
+    pub(crate) rule: Arc<str>,
+    pub(crate) metric: CompactString,
+}
+
+/// The newest verdict time of a running duration, and when it was reached. The rest of the duration passes in log time from then.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Pace {
+    pub(crate) time_ms: i64,
+    pub(crate) arrival_ms: i64,
+}
+
+impl Held {
+    /// Moves the value to a clock that has stepped, but not beyond `until_ms`. Returns the newest reading of this metric, if that was
+    /// out of order only because the step was not yet known.
+    pub(super) fn step_clock(&mut self, step_ms: i64, until_ms: i64) -> Option<Followed> {
+        self.followed.time_ms = self.followed.time_ms.saturating_add(step_ms).min(until_ms);
+        let behind = self.disorder.as_mut()?.behind.take()?;
+        self.disorder.take_if(|disorder| !disorder.is_untimed);
+        let time_ms = behind.anchor.time_ms;
+        (time_ms == behind.newest_ms && self.followed.time_ms < time_ms && time_ms <= until_ms).then_some(behind.anchor)
+    }
+}
+
+impl Latest {
+    #[inline]
+    pub(super) fn position(&self, metric: &str) -> Option<usize> {
+        self.values.iter().position(|held| is_equal(held.metric.as_bytes(), metric.as_bytes()))
+    }
+
+    #[inline]
+    pub(super) fn get(&self, metric: &str) -> Option<Followed> {
+        Some(self.values[self.position(metric)?].followed)
+    }
+
+    /// Adds the first reading of a metric.
+    pub(super) fn insert(&mut self, held: Held) {
+        let index = self.values.partition_point(|other| other.metric < held.metric);
+        self.values.insert(index, held);
+    }
+
+    /// The newest value of these metrics, or `None` if one is missing.
+    #[inline]
+    pub(crate) fn newest(&self, metrics: &[String]) -> Option<Followed> {
+        let mut newest: Option<Followed> = None;
+        for metric in metrics {
+            let next = self.get(metric)?;
+            if newest.is_none_or(|newest| (newest.time_ms, newest.arrival_ms) < (next.time_ms, next.arrival_ms)) {
+                newest = Some(next);
+            }
+        }
+        newest
+    }
+
+    /// The first of these metrics that has no value, if another has one.
+    pub(super) fn first_missing<'a>(&self, metrics: &'a [String]) -> Option<&'a String> {
+        let has_value = |metric: &String| self.get(metric).is_some();
+        metrics.iter().find(|metric| !has_value(metric)).filter(|_| metrics.iter().any(has_value))
+    }
+
+    /// The JSON object of the values of these metrics.
+    pub(super) fn json(&self, metrics: &[String]) -> String {
+        as_string(|text| {
+            text.push(b'{');
+            let values = metrics.iter().filter_map(|metric| Some((metric, self.get(metric)?.value)));
+            for (index, (metric, value)) in values.enumerate() {
+                text.extend((index > 0).then_some(b','));
+                write_string(text, metric);
+                text.push(b':');
+                write_double(text, value);
+            }
+            text.push(b'}');
+        })
+    }
+
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let of_value = |held: &Held| {
+            let name = if held.metric.is_heap_allocated() { held.metric.len() } else { 0 };
+            name + held.disorder.as_deref().map_or(0, Disorder::heap_bytes)
+        };
+        let is_inline = self.values.len() <= self.values.inline_size();
+        let spilled = if is_inline { 0 } else { size_of_val(self.values.as_slice()) };
+        size_of::<Self>()
+            + spilled
+            + size_of_val(self.gaps.as_slice())
+            + self.values.iter().map(of_value).sum::<usize>()
+    }
+}

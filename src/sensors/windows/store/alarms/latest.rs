@@ -1,0 +1,111 @@
+//! Shows a record's readings to the rules that read `latest`, once the record is complete. SEMANTICS 11.
+//!
+//! Each part of a record decodes it from the start, and so notes its readings again. That is why they need not be stored.
+
+use compact_str::CompactString;
+use hotspare_readings::{Candidate, Outcome, Reading};
+
+use super::AlarmRunner;
+use crate::alarms::{Heard, Kind, SubjectKey};
+
+/// A reading of a metric that some rule reads as `latest`.
+#[derive(Debug)]
+pub(super) struct Noted {
+    device: CompactString,
+    /// The position among those metrics.
+    metric: usize,
+    time_ms: i64,
+    value: f64,
+    /// The newest time of its series in the record so far. Readings with the same step are judged together.
+    step_ms: i64,
+    is_untimed: bool,
+}
+
+impl AlarmRunner<'_> {
+    /// Call it for every candidate of the record, in each part.
+    #[inline(never)]
+    pub(crate) fn note_candidate(&mut self, candidate: &Candidate<'_>, outcome: Outcome) {
+        let (reading, is_untimed) = match candidate.reading {
+            Ok(_) if matches!(outcome, Outcome::Rejected(_) | Outcome::Duplicate) => return,
+            Ok(reading) => (reading, false),
+            Err(_) => match candidate.with_time(self.time.arrival_ms()) {
+                Some((reading, false)) => (reading, true),
+                _ => return,
+            },
+        };
+        self.note_reading(&reading, is_untimed);
+    }
+
+    fn note_reading(&mut self, reading: &Reading<'_>, is_untimed: bool) {
+        let Reading { device, metric, time_ms, value, .. } = *reading;
+        let Some(metric) = self.settings.alarms().latest_index(metric) else { return };
+        self.state.noted.push(Noted { device: device.into(), metric, time_ms, value, step_ms: time_ms, is_untimed });
+    }
+
+    /// Shows a reading to all rules, as if it were a record of its own.
+    pub(crate) fn show_alone(&mut self, reading: &Reading<'_>, outcome: Outcome) {
+        self.show_reading(reading, outcome);
+        self.note_reading(reading, false);
+        self.show_noted();
+    }
+
+    /// Judges the noted readings, by device and step by step.
+    #[inline(never)]
+    pub(crate) fn show_noted(&mut self) {
+        let mut noted = std::mem::take(&mut self.state.noted);
+        noted.sort_by(|one, other| (&one.device, one.metric).cmp(&(&other.device, other.metric)));
+        for of_device in noted.chunk_by_mut(|one, other| one.device == other.device) {
+            for of_series in of_device.chunk_by_mut(|one, other| one.metric == other.metric) {
+                let mut step_ms = i64::MIN;
+                for reading in of_series {
+                    step_ms = step_ms.max(reading.time_ms);
+                    reading.step_ms = step_ms;
+                }
+            }
+            of_device.sort_by_key(|reading| reading.step_ms);
+            self.show_device(of_device);
+        }
+        noted.clear();
+        self.state.noted = noted;
+    }
+
+    fn show_device(&mut self, readings: &[Noted]) {
+        let device = &readings[0].device;
+        let found = self.state.subjects.find(SubjectKey { device, metric: None });
+        let Some(id) = found.filter(|id| self.state.subjects.get(*id).is_some()) else { return };
+        let alarms = self.settings.alarms();
+        let (arrival_ms, plausible_until_ms) = (self.time.arrival_ms(), self.time.plausible_until_ms());
+        let (mut ignored, mut has_alarms) = (0, false);
+        self.watch(id, |watch| {
+            for step in readings.chunk_by(|one, other| one.step_ms == other.step_ms) {
+                let mut readers = 0;
+                for &Noted { metric, time_ms, value, is_untimed, .. } in step {
+                    let metric = alarms.latest_metrics().nth(metric).unwrap_or_default();
+                    let reading =
+                        &Reading { device, metric, time_ms, value, identity: None, labels: &[], since_ms: i64::MIN };
+                    let changed = watch.hold(&Heard {
+                        reading,
+                        arrival_ms,
+                        plausible_until_ms,
+                        is_history: false,
+                        is_duplicate: false,
+                        is_missing: false,
+                        is_untimed,
+                    });
+                    // The series counts it, if it has a rule on readings.
+                    ignored += u64::from(
+                        changed == 0 && alarms.watching(Some(metric)).all(|rule| rule.kind != Kind::Readings),
+                    );
+                    readers |= changed;
+                }
+                watch.judge_latest(readers, arrival_ms);
+            }
+            watch.note_gaps();
+            has_alarms = !watch.subject.alarms.is_empty();
+        });
+        self.counters.alarm_ignored += ignored;
+        if has_alarms {
+            self.schedule_subject(id);
+        }
+    }
+}
