@@ -71,7 +71,7 @@ fn the_page_shows_and_does_what_operators_need() {
         .config(&format!("[auth]\ntokens_file = {tokens:?}\n[replication]\nstandbys = 2\n[planner]\nrebalance = false"))
         .config("[cluster]\nname = \"plant\"\n[window]\nsize = \"1h\"")
         .config("[output.increase]\n[[alarm]]\nname = 'warm'\nraise = 'value > 25'\nonly = 'row.site != \"\"'\nsummary = 'Check the door.'\nlabels.severity = 'critical'\n\
-            [[alarm]]\nname = 'low'\nraise = 'value < 19'")
+            [[alarm]]\nname = 'low'\nraise = 'latest.value < 19'")
         .config("devices = { key = 'serial', columns = { site = '<b>north' } }")
         .config(&format!("delivery.webhook.url = {:?}", webhook.url()))
         .start();

@@ -133,6 +133,7 @@ impl Source {
     pub(crate) fn alert(&self, event: &Event) -> Alert {
         let fields = event.fields();
         let generator_url = self.device_url(&fields.device);
+        let latest = fields.latest_text();
         let mut labels = self.selector();
         labels.extend(collect([
             ("alertname", Some(fields.alarm)),
@@ -152,6 +153,7 @@ impl Source {
             ("summary", fields.summary),
             ("reason", Some(fields.reason)),
             ("value", fields.value.map(|value| value.to_string())),
+            ("latest", latest),
             ("since", Some(timestamp(fields.since_ms))),
             ("time", Some(timestamp(fields.time_ms))),
             (KAFKA_ANNOTATION, Some(self.kafka_cluster_id.clone())),

@@ -122,11 +122,9 @@ pub(crate) fn run(
         writeln!(err, "the cluster reports no alarm rule. To add one, see docs/guide/alarms.md")?;
         return Ok(Exit::Error);
     }
-    for finding in status
-        .findings
-        .iter()
-        .filter(|finding| matches!(finding.code, Some(Problem::AlarmRuleFailing | Problem::InputSilent)))
-    {
+    for finding in status.findings.iter().filter(|finding| {
+        matches!(finding.code, Some(Problem::AlarmRuleFailing | Problem::MetricsMissing | Problem::InputSilent))
+    }) {
         writeln!(err, "warning: {}", finding.text)?;
     }
     // Find the end of the topic first, so that no event falls between the list and the stream.
@@ -252,7 +250,8 @@ fn parse(text: &[u8]) -> Option<Alarm> {
 
 fn row(alarm: &AlarmDoc) -> Vec<String> {
     let AlarmDoc { alarm: rule, state, reason, device, metric, value, .. } = alarm;
-    let (time, value) = (WallTime(alarm.time_ms).to_string(), value.map(|value| value.to_string()));
+    let time = WallTime(alarm.time_ms).to_string();
+    let value = value.map(|value| value.to_string()).or_else(|| alarm.latest_text());
     let heard = if reason == "silence" { format!(", last heard {}", WallTime(alarm.since_ms)) } else { String::new() };
     let reason = &format!("{reason}{heard}{}", if alarm.history { " (history)" } else { "" });
     let labels = alarm.labels.iter().filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)));

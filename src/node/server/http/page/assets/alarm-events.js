@@ -2,7 +2,7 @@
 
 import { get } from "./api.js";
 import { h, row, table } from "./dom.js";
-import { cellsOf, clock, shown, value, words } from "./text.js";
+import { cellsOf, clock, shown, valuesOf, words } from "./text.js";
 
 const HEADS = ["Time", "Alarm", "Metric", "Event", "Value"];
 const SHOWN_MAX = 20;
@@ -55,7 +55,7 @@ export function deviceEvents() {
         shown(event.alarm),
         shown(event.metric ?? "all"),
         [shown(event.state), h("small", null, words(event.reason) + (event.history ? ", from history" : ""))],
-        value(event.value) + cellsOf(event),
+        valuesOf(event) + cellsOf(event),
       ]),
     );
   const complete =

@@ -4,7 +4,7 @@ import { FRESH_MS, Problem, query } from "./api.js";
 import { inputDelay, sign } from "./banner.js";
 import { h, row, table } from "./dom.js";
 import { place, placeWith, view } from "./place.js";
-import { cellsOf, clock, listed, shown, span, value, whole } from "./text.js";
+import { cellsOf, clock, listed, shown, span, valuesOf, whole } from "./text.js";
 
 /**
  * @typedef {import("hotspare-api").StatusDoc} Status
@@ -143,7 +143,7 @@ function alarmsOfRule(rule, count, answer) {
 function alarmRow(alarm) {
   const own = Object.entries(alarm.labels).flatMap(([name, text]) => (text === null ? [] : [`${name}=${text}`]));
   const links = own.map((label) => h("a", { href: placeWithLabel(label) }, shown(label)));
-  const state = alarm.reason === "silence" ? `last heard ${clock(alarm.since_ms)}` : value(alarm.value);
+  const state = alarm.reason === "silence" ? `last heard ${clock(alarm.since_ms)}` : valuesOf(alarm);
   return row(alarm.id, HEADS, [
     h("a", { href: placeWith({ view: "devices", device: alarm.device, metric: "" }) }, shown(alarm.device)),
     `${shown(alarm.metric)} ${state}${cellsOf(alarm)}`,

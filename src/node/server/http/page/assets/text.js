@@ -118,6 +118,15 @@ export function value(number) {
 }
 
 /**
+ * The value of an alarm, or the latest values that its rule has read.
+ * @param {import("hotspare-api").AlarmDoc} alarm
+ */
+export function valuesOf(alarm) {
+  const latest = Object.entries(alarm.latest ?? {}).map(([metric, number]) => `${shown(metric)} ${value(number)}`);
+  return latest.length > 0 ? latest.join(", ") : value(alarm.value);
+}
+
+/**
  * The cells of the device table that a rule has read, to follow the value of its alarm.
  * @param {import("hotspare-api").AlarmDoc} alarm
  */
