@@ -8,6 +8,7 @@ mod exports;
 mod formats;
 mod golden;
 mod large;
+mod latest;
 mod meters;
 mod mistakes;
 mod payloads;
