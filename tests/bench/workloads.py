@@ -188,17 +188,15 @@ metrics = ["humidity"]
 raise = "window.mean > 35"
 """
 HOURS_AND_DAYS = '[[window]]\nname = "hour"\nsize = "1h"\ngrace = "1m"\n{0}[[window]]\nname = "day"\nsize = "1d"\ngrace = "1m"\n{0}'
+THRESHOLD = '[[alarm]]\nname = "overload"\nmetrics = ["power"]\nraise = "value > 4000"\n'
+LATEST = '[[alarm]]\nname = "overload"\nraise = "latest.energy > 0 && latest.power > 4000"\n'
 METER_TABLES = f"""
 [output.increase]
 metrics = ["energy"]
 [output.time_weighted_mean]
 metrics = ["power"]
 hold = "{HOLD_MS}ms"
-[[alarm]]
-name = "overload"
-metrics = ["power"]
-raise = "value > 4000"
-"""
+{THRESHOLD}"""
 PLAIN_METERS = Workload(
     "meters",
     meter_record,
@@ -219,6 +217,8 @@ WORKLOADS = {
         Workload("envelope", envelope, CLIMATE),
         Workload("envelope+alarms", envelope, CLIMATE, tables=f'[window]\ngrace = "1m"{ALARMS}'),
         PLAIN_METERS,
+        replace(PLAIN_METERS, name="meters+threshold", tables=PLAIN_METERS.tables + THRESHOLD),
+        replace(PLAIN_METERS, name="meters+latest", tables=PLAIN_METERS.tables + LATEST),
         replace(
             PLAIN_METERS,
             name="meters+all",

@@ -41,7 +41,12 @@ keep = [{ expression = 'has(body.ts)' }]
 value = [{ name = "value", expression = 'cel.bind(v, body.value, [v].map(x, x * 2).sum() / 2)', time_expression = 'body.ts' }]
 "#;
 
-/// Rules of every kind. The timestamps of plain records are a day old, and they come ten times as fast as their times say.
+/// A second metric, which few records have, and the rules that combine both.
+const VALVE: &str = "value = [{ name = 'value', pointer = '/value' }, { name = 'valve', pointer = '/valve' }]\n";
+const VALVE_ALARMS: &str = "[[alarm]]\nname = 'dry'\nraise = 'latest.valve == 1 && latest.value < 500'\n\
+    [[alarm]]\nname = 'leak'\nraise = 'latest.valve == 0 && latest.value > 300'\nfor = '2s'\nclear_for = '1s'\n";
+
+/// Rules of every other kind. The timestamps of plain records are a day old, and they come ten times as fast as their times say.
 const ALARMS: [&str; 10] = [
     "[[alarm]]\nname = 'high'\nraise = 'value > 500'\nclear = 'value < 200'\n",
     "[[alarm]]\nname = 'rising'\nraise = 'value > previous.value'\nfor = '3s'\n",
@@ -115,7 +120,7 @@ impl Input {
                     if window.contains("session") { "final" } else { dice.pick(&["final", "changes", "on_time"]) };
                 let dedup = dice.pick(&["", "[input.dedup]\nby = \"reading\"\nkeep = \"30s\"\n"]);
                 let dice = &mut Dice::new(seed, 52);
-                let mapping = dice.pick(&["", "", EXPRESSIONS]);
+                let mapping = dice.pick(&["", if seed % 8 < 5 { VALVE } else { "" }, EXPRESSIONS]);
                 let schedule = if window.contains("kind") { "" } else { "restarts_each = \"window\", " };
                 let counter = dice.pick(&["", "falls_back = true, ", schedule]);
                 let extra = extra.replace("wrap_at", &format!("{counter}wrap_at"));
@@ -129,7 +134,9 @@ impl Input {
                 let keys = INPUT_KEYS.iter().filter(|_| dice.chance(400)).copied().collect::<String>();
                 let named =
                     if window.contains("name") { "window = '10s'\nraise = 'window." } else { "raise = 'window." };
-                let extra = extra + &rules.replace("raise = 'window.", named);
+                let extra = extra
+                    + &rules.replace("raise = 'window.", named)
+                    + if mapping == VALVE { VALVE_ALARMS } else { "" };
                 format!(
                     "[input]\ntopic = \"t\"\n{keys}{mapping}{limits}{dedup}{window}\n[output]\nemit = \"{emit}\"\ndead_letter = [\"late\", \"rejected\"]\n{extra}"
                 )
@@ -160,7 +167,8 @@ fn plain(dice: &mut Dice, partitions: u32, number: usize) -> (u32, NewRecord) {
         10..15 => (total - 20).to_string(),
         _ => format!("{total}.{}", dice.below(10)),
     };
-    let text = format!("{{\"device_id\":\"d{device}\",\"ts\":{ts},\"value\":{value}}}");
+    let valve = if number.is_multiple_of(7) { format!(",\"valve\":{}", number / 7 % 2) } else { String::new() };
+    let text = format!("{{\"device_id\":\"d{device}\",\"ts\":{ts},\"value\":{value}{valve}}}");
     let key = Some(format!("d{device}").into());
     let record = NewRecord { timestamp_ms: now_ms, key, value: Some(text.into()), headers: Vec::new() };
     (u32::try_from(device).expect("few") % partitions, record)

@@ -93,7 +93,12 @@ pub fn other_settings(mut settings: Value, number: u64) -> String {
                 json!([{ "name": "high", "raise": "value > 300", "for": "2s" }, { "name": "offline", "silent": "11s" }])
         }
         2 => settings["alarm"] = json!([{ "name": "high", "metrics": ["value"], "silent": "10s" }]),
-        _ => {}
+        _ => {
+            let rules = settings.get_mut("alarm").and_then(Value::as_array_mut).into_iter().flatten();
+            for rule in rules.filter(|rule| rule["name"] == "dry") {
+                rule["raise"] = format!("latest.valve == 1 && latest.value < {number}").into();
+            }
+        }
     }
     if number.is_multiple_of(3)
         && let Some(devices) = settings.get_mut("devices")

@@ -5,6 +5,7 @@ mod dead_letters;
 mod delivery;
 mod devices;
 mod input;
+mod latest;
 mod moves;
 mod notifications;
 mod on_call;
