@@ -48,6 +48,9 @@ class Subject:
             return self.latest.newest(rule.latest) if self.latest else None
         return self.followed
 
+    def labels_of(self, rule_name: str) -> Labels:
+        return self.latest.labels.get(rule_name, self.labels) if self.latest else self.labels
+
     def held(self, rule: AlarmRule) -> dict[str, float]:
         return {metric: self.latest.values[metric].value for metric in rule.latest} if self.latest else {}
 
@@ -123,6 +126,9 @@ class Alarms:
                     self._complete_duration(subject, rule)
             latest.values |= replaced
             changed |= replaced.keys()
+            if replaced and reading.labels:
+                latest.labels |= {rule.name: reading.labels for rule in rules if reading.metric in rule.latest}
+                self._select(subject, subject.labels, reading.arrival_ms, absent_excludes=False)
         for rule in rules:
             if changed.intersection(rule.latest) and (newest := subject.newest(rule)):
                 self._judge_values(subject, rule, newest.time_ms, step[0].arrival_ms)
@@ -131,7 +137,7 @@ class Alarms:
         """Judges what the subject holds."""
         pace = subject.paces.get(rule.name) if rule.name in subject.durations else None
         value = subject.followed and subject.followed.value
-        self._judge(subject, rule, (time_ms, time_ms), value, subject.labels, _held_variables(subject, rule), written_ms)
+        self._judge(subject, rule, (time_ms, time_ms), value, subject.labels_of(rule.name), _held_variables(subject, rule), written_ms)
         subject.paces[rule.name] = pace if pace and pace[0] >= time_ms else (time_ms, now_ms)
 
     def _add(self, subject: Subject) -> Subject:
@@ -150,7 +156,7 @@ class Alarms:
 
     def _forget(self, subject: Subject, time_ms: int) -> None:
         for rule in sorted(self._rules(subject.metric), key=lambda it: it.name):
-            self._clear(subject, rule.name, "forgotten", time_ms, None, subject.labels)
+            self._clear(subject, rule.name, "forgotten", time_ms, None, subject.labels_of(rule.name))
         del self.subjects[subject.device, subject.metric]
 
     def _hear(self, subject: Subject, reading: Seen) -> None:
@@ -219,9 +225,9 @@ class Alarms:
     def _complete_duration(self, subject: Subject, rule: AlarmRule) -> None:
         end_ms, value = _duration_end(subject, rule), subject.followed and subject.followed.value
         if rule.name in subject.open:
-            self._clear(subject, rule.name, "condition", end_ms, value, subject.labels)
+            self._clear(subject, rule.name, "condition", end_ms, value, subject.labels_of(rule.name))
         else:
-            self._raise(subject, rule, subject.durations[rule.name], end_ms, value, subject.labels)
+            self._raise(subject, rule, subject.durations[rule.name], end_ms, value, subject.labels_of(rule.name))
 
     def see_window(self, device: bytes, metric: str, definition: int, fields: dict[str, object], labels: Labels, closed_ms: int) -> None:
         """A final output."""
@@ -286,7 +292,7 @@ class Alarms:
             rules = [] if is_gone else self._rules(subject.metric)
             kept = {rule.name for rule in rules if (rule.name, rule.kind()) in old}
             for name in sorted(subject.open.keys() - kept):
-                self._clear(subject, name, "rule_removed", max(log_time_ms, subject.active_ms), None, subject.labels)
+                self._clear(subject, name, "rule_removed", max(log_time_ms, subject.active_ms), None, subject.labels_of(name))
             subject.durations = {name: since_ms for name, since_ms in subject.durations.items() if name in kept}
             self._drop_values(subject, {value.name for value in values} if names_all else None, log_time_ms)
             if not self._needs_signs(subject.metric):
@@ -314,17 +320,18 @@ class Alarms:
         unmapped = set() if mapped is None else latest.values.keys() - mapped
         for metric in unmapped | latest.values.keys() - {metric for rule in rules for metric in rule.latest}:
             latest.drop(metric)
+        latest.labels = {rule.name: latest.labels[rule.name] for rule in rules if rule.name in latest.labels}
         for rule in rules:
-            if unmapped.intersection(rule.latest):
-                self._clear(subject, rule.name, "rule_removed", max(now_ms, subject.active_ms), None, subject.labels)
+            if unmapped.intersection(rule.latest) or latest.values.keys().isdisjoint(rule.latest):
+                self._clear(subject, rule.name, "rule_removed", max(now_ms, subject.active_ms), None, subject.labels_of(rule.name))
             if not subject.newest(rule):
                 subject.durations.pop(rule.name, None)
                 subject.clearing_changes.pop(rule.name, None)
         subject.latest = latest if rules else None
 
     def _judge_held(self, subject: Subject, rule: AlarmRule, now_ms: int) -> None:
-        if not self._selects(rule, subject, subject.labels):
-            self._clear(subject, rule.name, "rule_removed", max(now_ms, subject.active_ms), None, subject.labels)
+        if not self._selects(rule, subject, subject.labels_of(rule.name)):
+            self._clear(subject, rule.name, "rule_removed", max(now_ms, subject.active_ms), None, subject.labels_of(rule.name))
         elif rule.kind() in ("readings", "latest") and (held := subject.newest(rule)):
             self._judge_values(subject, rule, held.time_ms + max(now_ms - held.arrival_ms, 0), now_ms)
 
@@ -346,21 +353,24 @@ class Alarms:
         return not self.config.devices.names().isdisjoint(_names(*conditions))
 
     def _follow_row(self, subject: Subject, now_ms: int, dated_ms: int | None = None) -> None:
-        subject.labels = subject.labels | self.config.devices.labels(self.rows, subject.device)
+        of_row = self.config.devices.labels(self.rows, subject.device)
+        subject.labels = subject.labels | of_row
+        if subject.latest:
+            subject.latest.labels = {name: labels | of_row for name, labels in subject.latest.labels.items()}
         self._select(subject, subject.labels, now_ms, absent_excludes=True, dated_ms=dated_ms)
 
     def _select(self, subject: Subject, labels: Labels, now_ms: int, absent_excludes: bool, dated_ms: int | None = None) -> None:
         filters = {rule.name: rule.only for rule in self._rules(subject.metric) if rule.only and self._reads_table(rule.only)}
         subject.excluded &= filters.keys()
         for name, only in filters.items():
-            selects = only.truth(self._variables(subject, labels))
+            selects = only.truth(self._variables(subject, subject.latest.labels.get(name, labels) if subject.latest else labels))
             if selects and name in subject.excluded:
                 subject.excluded.remove(name)
                 subject.admitted[name] = now_ms
             elif selects is False or (selects is None and absent_excludes):
                 subject.excluded.add(name)
                 cleared_ms = max(now_ms, subject.active_ms) if dated_ms is None else dated_ms
-                self._clear(subject, name, "excluded", cleared_ms, None, subject.labels)
+                self._clear(subject, name, "excluded", cleared_ms, None, subject.labels_of(name))
         self._drop_admissions(subject)
 
     def _drop_admissions(self, subject: Subject) -> None:
@@ -375,8 +385,9 @@ class Alarms:
                 continue
             if any(name.startswith("previous.") for name in _names(rule.raises, rule.clears)):
                 continue
-            raises, clears = _verdict(rule, self._variables(subject, subject.labels) | _held_variables(subject, rule))
-            changes = clears if rule.name in subject.open else raises and self._selects(rule, subject, subject.labels)
+            labels = subject.labels_of(rule.name)
+            raises, clears = _verdict(rule, self._variables(subject, labels) | _held_variables(subject, rule))
+            changes = clears if rule.name in subject.open else raises and self._selects(rule, subject, labels)
             if not (changes and rule.name in subject.durations):
                 time_ms = held.time_ms + max(now_ms - held.arrival_ms, 0)
                 number = None

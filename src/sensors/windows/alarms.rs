@@ -15,7 +15,7 @@ mod watch;
 pub(crate) use condition::Verdict;
 pub(crate) use event::Event;
 pub(crate) use latest::{Gap, Held, Latest, Pace};
-pub(crate) use order::{Behind, Disorder, Followed, Heard, Order};
+pub(crate) use order::{Behind, Disorder, Followed, Heard, Order, STEP_MIN_MS};
 pub use published::AlarmEvent;
 pub use rules::Alarms;
 pub use rules::{Kind, Rule, SignOfLife};

@@ -67,9 +67,11 @@ pub(crate) fn estimate(fleet: &FleetArgs, config: &Config) -> Option<String> {
     let costs: Vec<_> =
         metrics.iter().map(|metric| SeriesCost::estimate(config.settings(), metric, interval_ms, commit_ms)).collect();
     let mean = |figure: fn(&SeriesCost) -> f64| costs.iter().map(figure).sum::<f64>() / costs.len() as f64;
+    let device = SeriesCost::of_device(config.settings());
+    let of_fleet = |figure: fn(&SeriesCost) -> f64| series * mean(figure) + f64::from(devices) * figure(&device);
 
     let facts = SeriesCost::of_facts(config.settings(), 1000.0 * partitions / rate);
-    let total = |figure: fn(&SeriesCost) -> f64| series * mean(figure) + partitions * figure(&facts);
+    let total = |figure: fn(&SeriesCost) -> f64| of_fleet(figure) + partitions * figure(&facts);
     let entries = total(|cost| cost.entries);
     let checkpoint = total(|cost| cost.checkpoint_bytes);
     let working = (series * WORKING_BYTES).min(partitions * WORKING_BYTES_MAX);
@@ -96,7 +98,7 @@ pub(crate) fn estimate(fleet: &FleetArgs, config: &Config) -> Option<String> {
         format!("{devices} devices, {rate} readings/s in all (one per series every {:.3} s)", interval_ms / 1000.0);
     let mut text =
         table(&[(&title, Left), ("estimate", Right)], &rows.map(|(name, value)| vec![name.to_owned(), value]));
-    let limited_entries = series * mean(|cost| cost.entries);
+    let limited_entries = of_fleet(|cost| cost.entries);
     let limits = &config.input.limits;
     for (name, needed, limit) in
         [("series", series, limits.max_series), ("entries", limited_entries, limits.max_entries)]

@@ -103,6 +103,56 @@ fn a_clock_that_is_set_back_hides_no_change_of_the_valve_and_costs_a_duration_no
 }
 
 #[test]
+fn a_step_of_the_clock_brings_the_last_change_of_the_valve_and_no_old_one() {
+    let at = |second, metric, value| (second, metric, if second < 4700 { second } else { second - 3600 }, value);
+    let open_and_closed = vec![at(1000, "valve", 1.0), at(1010, "valve", 0.0)];
+    for (more, count) in [
+        (vec![at(4704, "valve", 0.0), at(4709, "valve", 1.0)], 1),
+        (vec![at(4704, "valve", 1.0), at(4709, "valve", 0.0)], 0),
+        (vec![(2002, "valve", 1000, 1.0)], 0),
+    ] {
+        let flows = (0..5000).step_by(100).map(|second| at(second, "flow", 0.0));
+        let mut readings = Vec::from_iter(flows.chain(open_and_closed.clone()).chain(more));
+        readings.sort_by_key(|(arrival_s, ..)| *arrival_s);
+        assert_eq!(events(&format!("{DRY}for = '2m'"), &single(readings)).len(), count);
+    }
+}
+
+#[test]
+fn a_flow_that_loses_its_time_hides_no_change_of_a_valve_whose_clock_is_behind() {
+    let flow = |second| (second, "flow", if second < 100 { second - 3600 } else { -START_MS / 1000 }, 0.0);
+    let mut readings = Vec::from_iter((0..400).step_by(20).map(flow));
+    readings.extend([(1, "valve", -3599, 0.0), (205, "valve", -3395, 1.0)]);
+    readings.sort_by_key(|(arrival_s, ..)| *arrival_s);
+    assert_eq!(events(&format!("{DRY}for = '2m'"), &single(readings)).len(), 1);
+}
+
+#[test]
+fn one_wrong_time_does_not_spoil_the_rest_of_a_batch() {
+    for wrong_s in [60, -START_MS / 1000, 90_000] {
+        let flow = |second| {
+            ("p", "flow", if second == 60 { wrong_s } else { second }, f64::from(!(300..600).contains(&second)))
+        };
+        let valves = [(0, 0.0), (300, 1.0), (600, 0.0)].map(|(second, value)| ("p", "valve", second, value));
+        let readings = Vec::from_iter((0..1200).step_by(30).map(flow).chain(valves));
+        assert_eq!(
+            events(&format!("{DRY}for = '2m'"), &record(0, 0, 1300, &readings)),
+            [r#"p raised 420 {"flow":0,"valve":1}"#, r#"p cleared 600 {"flow":1,"valve":0}"#]
+        );
+    }
+}
+
+#[test]
+fn a_rule_sees_the_labels_of_its_own_readings_at_each_step() {
+    let label = "[[input.label]]\nname = 'tag'\npointer = '/n'\n";
+    let readings = [("p", "valve", 0, 1.0), ("p", "flow", 10, 0.0), ("p", "valve", 20, 1.0), ("p", "other", 30, 0.0)];
+    for (tag, wanted) in [("flow", "p raised 10 "), ("valve", "p raised 20 "), ("other", "")] {
+        let found = events(&format!("{label}{DRY}only = 'labels.tag == \"{tag}\"'"), &record(0, 0, 30, &readings));
+        assert_eq!(found.concat().split('{').next(), Some(wanted));
+    }
+}
+
+#[test]
 fn a_metric_whose_clock_is_behind_neither_skips_nor_restarts_a_duration() {
     for (dry_s, count) in [(100, 0), (140, 1)] {
         let flow =

@@ -7,7 +7,7 @@ use hotspare_readings::scan::is_equal;
 use hotspare_readings::text::{as_string, write_double, write_string};
 use smallvec::SmallVec;
 
-use super::order::{Disorder, Followed};
+use super::order::{Disorder, Followed, STEP_MIN_MS};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Latest {
@@ -17,6 +17,8 @@ pub(crate) struct Latest {
     pub(crate) raises: u64,
     /// In order of the rules.
     pub(crate) gaps: Vec<Gap>,
+    /// For each rule, the labels of the last reading that it has read. Empty if the input has no labels.
+    pub(crate) labels: Vec<(Arc<str>, Box<[u8]>)>,
 }
 
 /// The last reading that a device has followed of one metric.
@@ -25,6 +27,8 @@ pub(crate) struct Held {
     pub(crate) metric: CompactString,
     pub(crate) followed: Followed,
     pub(crate) disorder: Option<Box<Disorder>>,
+    /// The last reading since then with an earlier time. It is the newest after all, if the clock was set back.
+    pub(crate) passed_over: Option<Box<Followed>>,
 }
 
 /// Says that a rule applies to a device that has only some of its metrics, and names the first missing one.
@@ -42,14 +46,20 @@ pub(crate) struct Pace {
 }
 
 impl Held {
-    /// Moves the value to a clock that has stepped, but not beyond `until_ms`. Returns the newest reading of this metric, if that was
-    /// out of order only because the step was not yet known.
-    pub(super) fn step_clock(&mut self, step_ms: i64, until_ms: i64) -> Option<Followed> {
-        self.followed.time_ms = self.followed.time_ms.saturating_add(step_ms).min(until_ms);
-        let behind = self.disorder.as_mut()?.behind.take()?;
-        self.disorder.take_if(|disorder| !disorder.is_untimed);
-        let time_ms = behind.anchor.time_ms;
-        (time_ms == behind.newest_ms && self.followed.time_ms < time_ms && time_ms <= until_ms).then_some(behind.anchor)
+    pub(super) fn new(metric: &str, followed: Followed) -> Self {
+        Self { metric: metric.into(), followed, disorder: None, passed_over: None }
+    }
+
+    /// Moves the value to a clock that has stepped before `next`, a reading of another metric. Returns the reading that was passed over,
+    /// if it fits the new clock.
+    pub(super) fn step_clock(&mut self, step_ms: i64, next: Followed, is_untimed: bool) -> Option<Followed> {
+        self.followed.time_ms = self.followed.time_ms.saturating_add(step_ms).min(next.time_ms);
+        // A time that has moved with an arrival says nothing about the device's clock.
+        let is_untimed = is_untimed || self.disorder.as_ref().is_some_and(|disorder| disorder.is_untimed);
+        self.disorder = is_untimed.then(|| Box::new(Disorder { is_untimed, ..Disorder::default() }));
+        let reading = *self.passed_over.take()?;
+        let until_ms = next.time_ms - (reading.elapsed_ms(next.arrival_ms) - STEP_MIN_MS).max(0);
+        (self.followed.time_ms < reading.time_ms && reading.time_ms <= until_ms).then_some(reading)
     }
 }
 
@@ -62,6 +72,10 @@ impl Latest {
     #[inline]
     pub(super) fn get(&self, metric: &str) -> Option<Followed> {
         Some(self.values[self.position(metric)?].followed)
+    }
+
+    pub(super) fn labels_of(&self, rule: &str) -> Option<&[u8]> {
+        self.labels.iter().find(|(name, _)| **name == *rule).map(|(_, labels)| &**labels)
     }
 
     /// Adds the first reading of a metric.
@@ -107,11 +121,14 @@ impl Latest {
     pub(crate) fn heap_bytes(&self) -> usize {
         let of_value = |held: &Held| {
             let name = if held.metric.is_heap_allocated() { held.metric.len() } else { 0 };
-            name + held.disorder.as_deref().map_or(0, Disorder::heap_bytes)
+            name + held.passed_over.as_deref().map_or(0, size_of_val)
+                + held.disorder.as_deref().map_or(0, Disorder::heap_bytes)
         };
         let is_inline = self.values.len() <= self.values.inline_size();
         let spilled = if is_inline { 0 } else { size_of_val(self.values.as_slice()) };
+        let labels: usize = self.labels.iter().map(|entry| size_of_val(entry) + entry.1.len()).sum();
         size_of::<Self>()
+            + labels
             + spilled
             + size_of_val(self.gaps.as_slice())
             + self.values.iter().map(of_value).sum::<usize>()

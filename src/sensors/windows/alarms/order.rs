@@ -6,7 +6,7 @@ use hotspare_readings::Reading;
 use crate::aggregates::Point;
 
 /// Shorter differences are put down to the network, not to a clock.
-const STEP_MIN_MS: i64 = 10_000;
+pub(crate) const STEP_MIN_MS: i64 = 10_000;
 /// Bounds the entry of a device whose metric names come from the data.
 const REPEATS_MAX: usize = 32;
 /// Far more than any wait, and small enough to add to an event time.

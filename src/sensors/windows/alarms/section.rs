@@ -251,7 +251,7 @@ impl Context<'_> {
         let window: Vec<_> = condition.variables().iter().filter_map(|it| Some((it.window_field()?, 1.0))).collect();
         let followed = Followed { time_ms: 0, value: 1.0, arrival_ms: 0 };
         let metrics = condition.variables().iter().filter_map(Variable::latest_metric);
-        let values = metrics.map(|metric| Held { metric: metric.into(), followed, disorder: None }).collect();
+        let values = metrics.map(|metric| Held::new(metric, followed)).collect();
         let latest = Latest { values, ..Latest::default() };
         let inputs =
             Inputs { reading: point, previous: point, window: &window, latest: Some(&latest), ..Inputs::default() };

@@ -183,6 +183,11 @@ impl Subject {
         Some(self.latest.as_ref().filter(|_| rule.kind == Kind::Latest)?.json(&rule.latest_metrics))
     }
 
+    /// The labels that a rule sees between two readings.
+    pub(super) fn labels_of(&self, rule: &str) -> &[u8] {
+        self.latest.as_ref().and_then(|latest| latest.labels_of(rule)).unwrap_or(&self.labels)
+    }
+
     pub(crate) fn gaps(&self) -> &[Gap] {
         self.latest.as_ref().map_or(&[], |latest| &latest.gaps)
     }
@@ -238,6 +243,9 @@ impl Subject {
                 disorder.behind.take_if(|behind| behind.anchor.arrival_ms > to_ms);
             }
         }
+        for held in self.latest.iter_mut().flat_map(|latest| &mut latest.values) {
+            held.passed_over.take_if(|reading| reading.arrival_ms > to_ms);
+        }
         for pace in self.alarms.iter_mut().flat_map(|alarm| &mut alarm.pace) {
             pace.arrival_ms = pace.arrival_ms.min(to_ms);
         }
@@ -287,7 +295,7 @@ impl Subject {
             raised_ms: time_ms,
             number,
             value,
-            labels: &self.labels,
+            labels: self.labels_of(&alarm.rule),
             raised_labels: labels.as_deref(),
             cells: cells.as_deref(),
             latest: latest.as_deref(),

@@ -173,9 +173,8 @@ impl<O: Observer> Watch<'_, O> {
     /// Applies the rules that differ from `before` to the value and the labels that the subject holds at log time `now_ms`.
     pub(crate) fn judge_again(&mut self, before: &Alarms, now_ms: i64) {
         let Self { key, alarms, .. } = *self;
-        let labels = &self.subject.labels.clone();
         for rule in alarms.watching(key.metric).filter(|rule| !rule.is_unchanged(before, key.metric)) {
-            if self.subject.is_selected(key, alarms, rule, labels) != Some(true) {
+            if self.subject.is_selected(key, alarms, rule, self.subject.labels_of(&rule.name)) != Some(true) {
                 self.clear(&rule.name, "rule_removed", Cause::at(now_ms.max(self.subject.active_ms)));
             } else if let Some((verdict, cause)) = self.judge_held(rule, now_ms) {
                 self.apply_held(rule, &verdict, cause, now_ms);
@@ -189,7 +188,8 @@ impl<O: Observer> Watch<'_, O> {
         let held = self.subject.newest(rule)?;
         let reading = Some(Point { time_ms: held.time_ms, value: held.value });
         let latest = self.subject.latest.as_deref();
-        let inputs = Inputs { reading, latest, row: self.row_for(rule), ..self.key.inputs(&self.subject.labels) };
+        let inputs =
+            Inputs { reading, latest, row: self.row_for(rule), ..self.key.inputs(self.subject.labels_of(&rule.name)) };
         let evaluation = Evaluation { inputs, dialect: &self.alarms.dialect, budget: &RecordBudget::default() };
         let time_ms = held.time_ms.saturating_add(held.elapsed_ms(now_ms));
         Some((
@@ -278,7 +278,9 @@ impl<O: Observer> Watch<'_, O> {
         *raises += u64::from(cause.is_some());
         let raises = *raises;
         let raised = cause.map(|Cause { time_ms, value, labels, number }| {
-            let write = |text: &mut _| write_labels(text, self.alarms, Some(rule), labels.unwrap_or(&subject.labels));
+            let write = |text: &mut _| {
+                write_labels(text, self.alarms, Some(rule), labels.unwrap_or(subject.labels_of(&rule.name)))
+            };
             let labels = self.alarms.dialect.has(Switch::RaisedLabels).then(|| as_string(write).into());
             let has_cells = rule.uses_table() && self.alarms.dialect.has(Switch::RaisedCells);
             let cells = if has_cells { cells_of(rule, self.table.row(self.key.device)) } else { None };

@@ -143,10 +143,11 @@ fn read_row(reader: &mut Reader<'_>) -> Option<(u64, Option<Arc<[Exclusion]>>)> 
 /// Times are written relative to `base_ms`.
 fn write_latest(out: &mut Vec<u8>, latest: &Latest, base_ms: i64) {
     write_varint(out, latest.values.len() as u64);
-    for Held { metric, followed, disorder } in &latest.values {
+    for Held { metric, followed, disorder, passed_over } in &latest.values {
         write_bytes(out, metric.as_bytes());
         write_reading(out, *followed, base_ms);
         write_option(out, disorder.as_deref(), write_disorder);
+        write_option(out, passed_over.as_deref(), |out, reading| write_reading(out, *reading, base_ms));
     }
     write_varint(out, latest.raises);
     write_varint(out, latest.gaps.len() as u64);
@@ -154,18 +155,30 @@ fn write_latest(out: &mut Vec<u8>, latest: &Latest, base_ms: i64) {
         write_bytes(out, rule.as_bytes());
         write_bytes(out, metric.as_bytes());
     }
+    write_varint(out, latest.labels.len() as u64);
+    for (rule, labels) in &latest.labels {
+        write_bytes(out, rule.as_bytes());
+        write_bytes(out, labels);
+    }
 }
 
 fn read_latest(reader: &mut Reader<'_>, base_ms: i64) -> Option<Box<Latest>> {
     let values = (0..reader.varint()?).map(|_| {
         let metric = short_text(reader.bytes()?)?.into();
-        Some(Held { metric, followed: read_reading(reader, base_ms)?, disorder: read_option(reader, read_disorder)? })
+        Some(Held {
+            metric,
+            followed: read_reading(reader, base_ms)?,
+            disorder: read_option(reader, read_disorder)?,
+            passed_over: read_option(reader, |reader| read_reading(reader, base_ms))?.map(Box::new),
+        })
     });
     let values = values.collect::<Option<_>>()?;
     let raises = reader.varint().filter(|raises| *raises <= COUNTER_MAX)?;
     let gaps = (0..reader.varint()?)
         .map(|_| Some(Gap { rule: short_text(reader.bytes()?)?.into(), metric: short_text(reader.bytes()?)?.into() }));
-    let latest = Latest { values, raises, gaps: gaps.collect::<Option<_>>()? };
+    let gaps = gaps.collect::<Option<_>>()?;
+    let labels = (0..reader.varint()?).map(|_| Some((short_text(reader.bytes()?)?.into(), reader.bytes()?.into())));
+    let latest = Latest { values, raises, gaps, labels: labels.collect::<Option<_>>()? };
     latest.values.is_sorted_by(|one, other| one.metric < other.metric).then(|| Box::new(latest))
 }
 
@@ -391,13 +404,14 @@ mod tests {
     }
 
     fn with_latest() -> Subject {
-        let held =
-            Held { metric: "v".into(), followed: Followed { time_ms: 9, value: 0.0, arrival_ms: 10 }, disorder: None };
+        let followed = Followed { time_ms: 9, value: 0.0, arrival_ms: 10 };
+        let held = Held { metric: "v".into(), followed, disorder: None, passed_over: Some(Box::new(followed)) };
+        let labels = vec![("a".into(), b"s".as_slice().into())];
         let gaps = vec![Gap { rule: "b".into(), metric: "f".into() }];
         let raised = Some(Raised { time_ms: 3, number: 1, latest: Some("{}".into()), ..Raised::default() });
         let pace = Some(Pace { time_ms: 4, arrival_ms: 5 });
         Subject {
-            latest: Some(Box::new(Latest { values: [held].into_iter().collect(), raises: 1, gaps })),
+            latest: Some(Box::new(Latest { values: [held].into_iter().collect(), raises: 1, gaps, labels })),
             followed: None,
             alarms: vec![Alarm { rule: "a".into(), kind: Kind::Latest, since_ms: 2, raised, pace }],
             ..sample()
@@ -406,7 +420,10 @@ mod tests {
 
     #[test]
     fn the_bytes_of_latest_values_stay() {
-        let latest = [&[11, 1, 1, b'v', 1][..], &[0; 8], &[0, 0, 1, 1, 1, b'b', 1, b'f']].concat();
+        let reading = [1, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+        let latest =
+            [&[11, 1, 1, b'v'][..], &reading, &[0, 1], &reading, &[1, 1, 1, b'b', 1, b'f', 1, 1, b'a', 1, b's']]
+                .concat();
         let alarm = [1, b'a', 255, 4, 12, 8, 10, 1, 6, 1, 13, 2, b'{', b'}', 0];
         let bytes = [&[1, 20][..], &latest, &[0, 1, b'n', 1], &alarm].concat();
         assert_eq!(encoded(&with_latest()), bytes);

@@ -9,6 +9,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::Store;
 use super::tables::facts::FACTS_MAX;
 use super::time::FACTS_KEPT_MS;
+use crate::alarms::SubjectKey;
+use crate::changelog::write_subject;
 use crate::settings::{Emit, Settings, WindowSettings};
 use crate::window::Shape;
 use hotspare_readings::{Identity, Reading};
@@ -94,10 +96,28 @@ impl<'a> Trial<'a> {
         engine.series().for_each_series(self.store.settings.windows(), |series| {
             memory_bytes += series.stored.cell.len() + series.stored.page_bytes();
         });
+        let device = self.device_size();
         SeriesCost {
-            entries: self.store.entries() as f64,
-            memory_bytes: memory_bytes as f64,
-            checkpoint_bytes: checkpoint_bytes as f64,
+            entries: self.store.entries() as f64 - device.entries,
+            memory_bytes: memory_bytes as f64 - device.memory_bytes,
+            checkpoint_bytes: checkpoint_bytes as f64 - device.checkpoint_bytes,
+            changelog_bytes_per_reading: 0.0,
+        }
+    }
+
+    /// The subject of the device, which all its series share.
+    fn device_size(&self) -> SeriesCost {
+        let subjects = self.store.engine.alarms().subjects();
+        let found = subjects.look_up(SubjectKey { device: DEVICE, metric: None });
+        let Some((id, (_, subject))) = found.and_then(|id| Some((id, subjects.get(id)?))) else {
+            return SeriesCost::default();
+        };
+        let mut value = Vec::new();
+        write_subject(&mut value, subject);
+        SeriesCost {
+            entries: 1.0,
+            memory_bytes: subjects.bytes_of(id) as f64,
+            checkpoint_bytes: (DEVICE.len() + value.len() + 4) as f64,
             changelog_bytes_per_reading: 0.0,
         }
     }
@@ -126,6 +146,18 @@ impl SeriesCost {
             _ => interval_ms / (window.shape.end_of(START_MS, START_MS) - START_MS) as f64,
         };
         if settings.emit() == Emit::Changes { 1.0 } else { settings.windows().iter().map(share).sum::<f64>().min(1.0) }
+    }
+
+    /// What a device costs besides its series, if a rule watches it as a whole.
+    #[must_use]
+    pub fn of_device(settings: &Arc<Settings>) -> Self {
+        let store = Store::new(Arc::clone(settings), PartitionId(0));
+        let mut trial = Trial { store, metric: "", readings: 0, elapsed_ms: 0.0 };
+        for metric in Self::metrics(settings) {
+            trial.metric = metric;
+            trial.commit_after(1.0, 1.0);
+        }
+        trial.device_size()
     }
 
     /// The most that the facts about time cost a partition with a record every `interval_ms`.

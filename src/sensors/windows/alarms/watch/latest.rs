@@ -3,33 +3,43 @@
 use std::sync::Arc;
 
 use super::{Cause, Observer, Watch};
-use crate::aggregates::Point;
+use crate::aggregates::{Point, with_known_labels};
 use crate::alarms::condition::{Evaluation, Inputs, Verdict};
 use crate::alarms::latest::{Gap, Held, Pace};
 use crate::alarms::order::{Followed, Heard, Order};
 use crate::alarms::rules::{Kind, Rule};
+use crate::devices::Row;
 
 impl<O: Observer> Watch<'_, O> {
     /// Replaces the value of a metric if the reading's order allows it. Returns a bit for each rule whose values have changed.
     pub(crate) fn hold(&mut self, heard: &Heard<'_>) -> u64 {
         let (metric, mut next) = (heard.reading.metric, heard.as_followed());
+        let mut readers = self.alarms.readers_of(metric);
         let is_waiting = self.subject.alarms.iter().any(|alarm| alarm.kind == Kind::Latest && alarm.has_duration());
         let latest = self.subject.latest.get_or_insert_default();
         let Some(index) = latest.position(metric) else {
-            let mut disorder = None;
-            heard.order(None, &mut disorder, false);
-            latest.insert(Held { metric: metric.into(), followed: next, disorder });
-            return self.alarms.readers_of(metric);
+            let mut held = Held::new(metric, next);
+            heard.order(None, &mut held.disorder, false);
+            latest.insert(held);
+            self.take_labels(heard);
+            return readers;
         };
-        let Held { followed: last, ref mut disorder, .. } = latest.values[index];
-        let mut replaced = Vec::new();
-        match heard.order(Some(last), disorder, false) {
-            Order::Old | Order::Repeated => return 0,
-            Order::Stepped => replaced = self.step_latest(index, last, next),
+        let held = &mut latest.values[index];
+        let (last, mut replaced) = (held.followed, Vec::new());
+        match heard.order(Some(last), &mut held.disorder, false) {
+            Order::Old | Order::Repeated => {
+                if next.time_ms < last.time_ms {
+                    held.passed_over = Some(Box::new(next));
+                }
+                for rule in self.alarms.rules_in(readers) {
+                    self.observer.note(rule, "ignores a reading that is repeated or out of order");
+                }
+                return 0;
+            }
+            Order::Stepped => replaced = self.step_latest(index, last, heard),
             Order::Stuck if is_waiting => next.arrival_ms = last.arrival_ms,
             Order::Next | Order::Stuck => {}
         }
-        let mut readers = self.alarms.readers_of(metric);
         for (other, _) in &replaced {
             readers |=
                 self.subject.latest.as_ref().map_or(0, |latest| self.alarms.readers_of(&latest.values[*other].metric));
@@ -42,14 +52,39 @@ impl<O: Observer> Watch<'_, O> {
         let latest = self.subject.latest.get_or_insert_default();
         for (index, followed) in replaced.into_iter().chain([(index, next)]) {
             latest.values[index].followed = followed;
+            latest.values[index].passed_over = None;
         }
+        self.take_labels(heard);
         readers
     }
 
-    /// Moves the other values and the running durations with a clock that has stepped between `last` and `next`. Returns the readings
+    /// Gives the labels of a followed reading to the rules that read its metric. Other metrics of the device may have other labels.
+    fn take_labels(&mut self, heard: &Heard<'_>) {
+        if self.alarms.labels.is_empty() {
+            return;
+        }
+        let row = if self.alarms.schema.is_some() { self.table.row(self.key.device) } else { Row::default() };
+        let given = self.alarms.column_labels.filled(heard.reading.labels, row);
+        let mut has_changed = false;
+        for rule in self.alarms.rules_in(self.alarms.readers_of(heard.reading.metric)) {
+            let labels = with_known_labels(&given, self.subject.labels_of(&rule.name));
+            let latest = self.subject.latest.get_or_insert_default();
+            if latest.labels_of(&rule.name) != Some(&labels) {
+                latest.labels.retain(|(name, _)| *name != rule.name);
+                latest.labels.push((Arc::clone(&rule.name), labels.into()));
+                has_changed = true;
+            }
+        }
+        if has_changed && self.alarms.schema.is_some() {
+            self.follow_labels(&self.subject.labels.clone(), heard.arrival_ms);
+        }
+    }
+
+    /// Moves the other values and the running durations with a clock that has stepped between `last` and this reading. Returns the readings
     /// that now turn out to be the newest of their metrics, each with the index of its value.
     #[cold]
-    fn step_latest(&mut self, own_index: usize, last: Followed, next: Followed) -> Vec<(usize, Followed)> {
+    fn step_latest(&mut self, own_index: usize, last: Followed, heard: &Heard<'_>) -> Vec<(usize, Followed)> {
+        let next = heard.as_followed();
         let step_ms = (next.time_ms - last.elapsed_ms(next.arrival_ms)).saturating_sub(last.time_ms);
         if step_ms == 0 {
             return Vec::new();
@@ -59,7 +94,7 @@ impl<O: Observer> Watch<'_, O> {
         }
         let values = self.subject.latest.iter_mut().flat_map(|latest| &mut latest.values).enumerate();
         let others = values.filter(|(index, _)| *index != own_index);
-        others.filter_map(|(index, held)| Some((index, held.step_clock(step_ms, next.time_ms)?))).collect()
+        others.filter_map(|(index, held)| Some((index, held.step_clock(step_ms, next, heard.is_untimed)?))).collect()
     }
 
     /// Judges the rules that have a bit in `readers`.
@@ -69,14 +104,14 @@ impl<O: Observer> Watch<'_, O> {
                 self.observer.note(rule, "waits for a value of each metric");
                 continue;
             };
-            if rule.has_filter() && self.skips(rule, &self.subject.labels.clone()) {
+            if rule.has_filter() && self.skips(rule, &Box::<[u8]>::from(self.subject.labels_of(&rule.name))) {
                 continue;
             }
             let inputs = Inputs {
                 reading: Some(Point { time_ms: newest.time_ms, value: newest.value }),
                 row: self.row_for(rule),
                 latest: self.subject.latest.as_deref(),
-                ..self.key.inputs(&self.subject.labels)
+                ..self.key.inputs(self.subject.labels_of(&rule.name))
             };
             let evaluation = Evaluation { inputs, dialect: &self.alarms.dialect, budget: self.budget };
             let verdict = conditions.judge(&evaluation, self.subject.is_open(rule));
@@ -108,29 +143,31 @@ impl<O: Observer> Watch<'_, O> {
         }
         let gap_of = |rule: &Rule| {
             let metric = latest.first_missing(&rule.latest_metrics)?;
-            let applies = self.subject.is_selected(self.key, self.alarms, rule, &self.subject.labels)?;
+            let applies = self.subject.is_selected(self.key, self.alarms, rule, self.subject.labels_of(&rule.name))?;
             applies.then(|| Gap { rule: Arc::clone(&rule.name), metric: metric.into() })
         };
         let gaps = self.alarms.rules().iter().filter_map(gap_of).collect();
         self.subject.latest.get_or_insert_default().gaps = gaps;
     }
 
-    /// Drops the values that no rule reads or that the mapping no longer gives, and the alarms that rest on the latter.
+    /// Drops the values that no rule reads or that the mapping no longer gives, and the alarms that have lost their grounds.
     pub(super) fn drop_unused_values(&mut self, cause: Cause<'_>) {
-        let Some(mut latest) = self.subject.latest.take() else { return };
+        let Some(latest) = &mut self.subject.latest else { return };
         let alarms = self.alarms;
         let unmapped = alarms.readers_of_any(latest.values.iter().filter(|held| !alarms.is_mapped(&held.metric)));
         latest.values.retain(|held| alarms.is_mapped(&held.metric) && alarms.readers_of(&held.metric) != 0);
-        alarms.rules_in(unmapped).for_each(|rule| self.clear(&rule.name, "rule_removed", cause));
-        for rule in alarms
-            .rules()
-            .iter()
-            .filter(|rule| rule.kind == Kind::Latest && latest.newest(&rule.latest_metrics).is_none())
-        {
-            self.stop_clearing(rule);
-            self.subject.alarms.retain(|alarm| alarm.rule != rule.name || alarm.raised.is_some());
+        latest.labels.retain(|(name, _)| alarms.rule(name).is_some_and(|rule| rule.kind == Kind::Latest));
+        let without_values = !alarms.readers_of_any(latest.values.iter());
+        for rule in alarms.rules_in(unmapped | without_values).filter(|rule| rule.kind == Kind::Latest) {
+            self.clear(&rule.name, "rule_removed", cause);
         }
-        self.subject.latest = alarms.has_latest_rule().then_some(latest);
+        for rule in alarms.rules().iter().filter(|rule| rule.kind == Kind::Latest) {
+            if self.subject.newest(rule).is_none() {
+                self.stop_clearing(rule);
+                self.subject.alarms.retain(|alarm| alarm.rule != rule.name || alarm.raised.is_some());
+            }
+        }
+        self.subject.latest.take_if(|_| !alarms.has_latest_rule());
     }
 
     /// Forgets the values after `to_ms`. Returns a bit for each rule that has lost one.

@@ -46,6 +46,9 @@ impl<O: Observer> Watch<'_, O> {
         let labels = self.alarms.column_labels.filled(&self.subject.labels, row);
         self.subject.row_hash = row.hash();
         self.subject.labels = labels.as_slice().into();
+        for (_, labels) in self.subject.latest.iter_mut().flat_map(|latest| &mut latest.labels) {
+            *labels = self.alarms.column_labels.filled(labels, row).into();
+        }
         self.select(Inputs { row, ..self.key.inputs(&labels) }, AbsentLabel::Excludes, now_ms, written_ms);
     }
 
@@ -61,6 +64,8 @@ impl<O: Observer> Watch<'_, O> {
         let mut exclusions = Vec::new();
         for rule in self.alarms.watching(self.key.metric).filter(|rule| rule.is_selected_by_table) {
             let old = self.subject.exclusion(rule).cloned();
+            let own_labels = self.subject.latest.as_ref().and_then(|latest| latest.labels_of(&rule.name));
+            let inputs = Inputs { labels: own_labels.unwrap_or(inputs.labels), ..inputs };
             match rule.only.as_ref().and_then(|only| self.alarms.dialect.selects(only, inputs)) {
                 Some(true) => {
                     exclusions.extend(old.map(|old| Exclusion { ended_ms: old.ended_ms.or(Some(now_ms)), ..old }))
@@ -101,7 +106,6 @@ impl<O: Observer> Watch<'_, O> {
     /// Judges the held value by the rules that depend on the table. A verdict that confirms a running duration leaves it alone.
     #[cold]
     pub(crate) fn judge_by_row(&mut self, now_ms: i64, written_ms: Option<i64>) {
-        let labels = self.subject.labels.clone();
         for rule in self.alarms.watching(self.key.metric).filter(|rule| rule.uses_table()) {
             let mut variables = rule.conditions.iter().flat_map(Conditions::variables);
             if variables.any(Variable::is_previous) {
@@ -116,6 +120,7 @@ impl<O: Observer> Watch<'_, O> {
             }
             let changes = if self.subject.is_open(rule) { verdict.clears } else { verdict.raises };
             let is_confirmed = changes == Some(true) && self.subject.duration_end_ms(rule).is_some();
+            let labels = self.subject.labels_of(&rule.name).to_vec();
             if !self.skips(rule, &labels) && !is_confirmed {
                 self.apply_held(rule, &verdict, cause, now_ms);
             }

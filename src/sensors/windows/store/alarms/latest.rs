@@ -6,7 +6,7 @@ use compact_str::CompactString;
 use hotspare_readings::{Candidate, Outcome, Reading};
 
 use super::AlarmRunner;
-use crate::alarms::{Heard, Kind, SubjectKey};
+use crate::alarms::{Heard, Kind, STEP_MIN_MS, SubjectKey};
 
 /// A reading of a metric that some rule reads as `latest`.
 #[derive(Debug)]
@@ -16,9 +16,27 @@ pub(super) struct Noted {
     metric: usize,
     time_ms: i64,
     value: f64,
-    /// The newest time of its series in the record so far. Readings with the same step are judged together.
+    labels: Box<[u8]>,
+    /// Readings with the same step time are judged together.
     step_ms: i64,
     is_untimed: bool,
+}
+
+/// Gives the readings of one series times that never fall, so that they keep their order among those of other series.
+fn set_step_times(readings: &mut [Noted], arrival_ms: i64) {
+    // A single wrong time must not put off the rest of the series.
+    let mut next_ms = i64::MAX;
+    for reading in readings.iter_mut().rev() {
+        if reading.is_untimed || reading.time_ms > arrival_ms.saturating_add(STEP_MIN_MS) {
+            reading.step_ms = reading.time_ms.min(next_ms);
+        }
+        next_ms = reading.step_ms;
+    }
+    let mut newest_ms = i64::MIN;
+    for reading in readings {
+        newest_ms = newest_ms.max(reading.step_ms);
+        reading.step_ms = newest_ms;
+    }
 }
 
 impl AlarmRunner<'_> {
@@ -37,9 +55,17 @@ impl AlarmRunner<'_> {
     }
 
     fn note_reading(&mut self, reading: &Reading<'_>, is_untimed: bool) {
-        let Reading { device, metric, time_ms, value, .. } = *reading;
+        let Reading { device, metric, time_ms, value, labels, .. } = *reading;
         let Some(metric) = self.settings.alarms().latest_index(metric) else { return };
-        self.state.noted.push(Noted { device: device.into(), metric, time_ms, value, step_ms: time_ms, is_untimed });
+        self.state.noted.push(Noted {
+            device: device.into(),
+            metric,
+            time_ms,
+            value,
+            labels: labels.into(),
+            step_ms: time_ms,
+            is_untimed,
+        });
     }
 
     /// Shows a reading to all rules, as if it were a record of its own.
@@ -56,11 +82,7 @@ impl AlarmRunner<'_> {
         noted.sort_by(|one, other| (&one.device, one.metric).cmp(&(&other.device, other.metric)));
         for of_device in noted.chunk_by_mut(|one, other| one.device == other.device) {
             for of_series in of_device.chunk_by_mut(|one, other| one.metric == other.metric) {
-                let mut step_ms = i64::MIN;
-                for reading in of_series {
-                    step_ms = step_ms.max(reading.time_ms);
-                    reading.step_ms = step_ms;
-                }
+                set_step_times(of_series, self.time.arrival_ms());
             }
             of_device.sort_by_key(|reading| reading.step_ms);
             self.show_device(of_device);
@@ -79,10 +101,10 @@ impl AlarmRunner<'_> {
         self.watch(id, |watch| {
             for step in readings.chunk_by(|one, other| one.step_ms == other.step_ms) {
                 let mut readers = 0;
-                for &Noted { metric, time_ms, value, is_untimed, .. } in step {
+                for &Noted { metric, time_ms, value, ref labels, is_untimed, .. } in step {
                     let metric = alarms.latest_metrics().nth(metric).unwrap_or_default();
                     let reading =
-                        &Reading { device, metric, time_ms, value, identity: None, labels: &[], since_ms: i64::MIN };
+                        &Reading { device, metric, time_ms, value, identity: None, labels, since_ms: i64::MIN };
                     let changed = watch.hold(&Heard {
                         reading,
                         arrival_ms,

@@ -185,6 +185,12 @@ impl Subjects {
         self.index.len() * (size_of::<Slot>() + size_of::<IndexEntry>()) + self.heap_bytes
     }
 
+    /// The part of [`Self::content_bytes`] that one subject takes.
+    pub(crate) fn bytes_of(&self, id: SubjectId) -> usize {
+        let slot = &self.slots[id.index()];
+        size_of::<Slot>() + size_of::<IndexEntry>() + slot.heap_bytes(slot.subject.as_ref())
+    }
+
     pub(crate) fn key(&self, id: SubjectId) -> Option<SubjectKey<'_>> {
         self.slots.get(id.index()).map(Slot::key)
     }

@@ -67,6 +67,8 @@ fn a_changed_limit_judges_the_held_values_and_a_further_metric_is_awaited() {
     assert!(lacking(&pair).contains("device \"d\" has no \"b\""));
     assert_eq!(send(&mut pair, 11, "b", 0), ["both d cleared condition"]);
     assert_eq!(lacking(&pair), "");
+    assert_eq!(send(&mut pair, 12, "b", 9), ["both d raised condition"]);
+    assert_eq!(reconfigure(&mut pair, &BOTH.replace("latest.", "latest.other_")), ["both d cleared rule_removed"]);
 }
 
 #[test]
@@ -91,9 +93,11 @@ fn a_reset_forgets_only_later_values_and_ends_only_their_durations() {
 }
 
 #[test]
-fn the_estimate_counts_the_values_and_older_format_levels_refuse_the_rule() {
+fn the_estimate_counts_the_values_once_for_a_device_and_older_format_levels_refuse_the_rule() {
     let [plain, with_rule] = ["", BOTH].map(|rules| SeriesCost::estimate(&compiled(rules), "a", 60_000.0, 100.0));
-    assert!(with_rule.entries > plain.entries && with_rule.memory_bytes > plain.memory_bytes + 300.0);
+    let [none, device] = ["", BOTH].map(|rules| SeriesCost::of_device(&compiled(rules)));
+    assert!(with_rule.entries < plain.entries + 1.0, "{with_rule:?} {plain:?}");
+    assert!(none == SeriesCost::default() && device.entries > 0.5 && device.memory_bytes > 300.0, "{device:?}");
     let error = compiled(BOTH).at_format_level(8).unwrap_err().to_string();
     assert!(error.contains("latest in alarm.both"), "{error}");
 }
