@@ -23,7 +23,7 @@ class Latest:
             if last and reading.time_ms < last.time_ms:
                 self.passed_over[reading.metric] = reading
             return 0, {}
-        del self.unfollowed[reading.metric]
+        earlier = self.unfollowed.pop(reading.metric).times
         self.passed_over.pop(reading.metric, None)
         if last and order == "stuck" and is_waiting:
             reading = reading._replace(arrival_ms=last.arrival_ms)
@@ -35,7 +35,11 @@ class Latest:
             self.values[metric] = self.values[metric]._replace(time_ms=moved_ms, is_untimed=is_untimed)
             self.unfollowed.pop(metric, None)
             other = self.passed_over.pop(metric, None)
-            if other and moved_ms < other.time_ms <= reading.time_ms - max(reading.elapsed(other) - STEP_MIN_MS, 0):
+            if not last or not other:
+                continue
+            is_in_batch = step_ms < 0 and not reading.is_untimed and other.arrival_ms == last.arrival_ms
+            since_ms = min([moved_ms + 1, *(earlier if is_in_batch else ())])
+            if since_ms <= other.time_ms <= reading.time_ms - max(reading.elapsed(other) - STEP_MIN_MS, 0):
                 replaced[metric] = other._replace(is_untimed=is_untimed)
         return step_ms, replaced
 

@@ -119,6 +119,32 @@ fn a_step_of_the_clock_brings_the_last_change_of_the_valve_and_no_old_one() {
 }
 
 #[test]
+fn a_clock_that_is_set_back_within_a_batch_hides_no_change_of_the_valve() {
+    let at = |second, metric, value| ("p", metric, if second < 200 { second } else { second - 3600 }, value);
+    let flows = (0..1200).step_by(30).map(|second| at(second, "flow", 0.0));
+    let batch = Vec::from_iter(flows.chain([at(0, "valve", 0.0), at(300, "valve", 1.0)]));
+    let live = (1..)
+        .zip((1200..1500).step_by(30))
+        .map(|(offset, second)| record(0, offset, second, &[at(second, "flow", 0.0)]));
+    let records = record(0, 0, 1200, &batch) + &live.collect::<String>();
+    assert_eq!(events(&format!("{DRY}for = '2m'"), &records), [r#"p raised -2220 {"flow":0,"valve":1}"#]);
+}
+
+#[test]
+fn a_step_of_the_clock_brings_no_value_of_a_repeated_record() {
+    let first = [("p", "valve", 0, 1.0), ("p", "flow", 0, 5.0)];
+    for step_s in [3600, -600, -START_MS / 1000] {
+        let flow = |second| (second, vec![("p", "flow", if second < 1800 { second } else { second + step_s }, 0.0)]);
+        let mut records = vec![(0, first.to_vec()), (600, vec![("p", "valve", 600, 0.0)]), (1770, first.to_vec())];
+        records.extend((660..3600).step_by(60).map(flow));
+        records.sort_by_key(|(arrival_s, _)| *arrival_s);
+        let lines =
+            records.iter().enumerate().map(|(offset, (arrival_s, readings))| record(0, offset, *arrival_s, readings));
+        assert_eq!(events(DRY, &lines.collect::<String>()), [""; 0], "{step_s}");
+    }
+}
+
+#[test]
 fn a_flow_that_loses_its_time_hides_no_change_of_a_valve_whose_clock_is_behind() {
     let flow = |second| (second, "flow", if second < 100 { second - 3600 } else { -START_MS / 1000 }, 0.0);
     let mut readings = Vec::from_iter((0..400).step_by(20).map(flow));

@@ -45,21 +45,45 @@ pub(crate) struct Pace {
     pub(crate) arrival_ms: i64,
 }
 
+/// A step of the clock, which one metric has shown.
+#[derive(Clone, Copy)]
+pub(super) struct ClockStep {
+    pub(super) length_ms: i64,
+    /// The reading that has shown it.
+    pub(super) next: Followed,
+    pub(super) is_untimed: bool,
+    /// The arrival of the last reading that this metric had followed.
+    pub(super) last_arrival_ms: i64,
+    /// The oldest time that this metric had passed over since then.
+    pub(super) oldest_ms: Option<i64>,
+}
+
+impl ClockStep {
+    /// Whether the clock was set back within a batch, and before this reading of it. The arrival of a batch does not show the length of the step.
+    fn precedes_in_batch(&self, reading: Followed) -> bool {
+        let is_set_back = self.length_ms < 0 && !self.is_untimed;
+        is_set_back
+            && reading.arrival_ms == self.last_arrival_ms
+            && self.oldest_ms.is_some_and(|ms| ms <= reading.time_ms)
+    }
+}
+
 impl Held {
     pub(super) fn new(metric: &str, followed: Followed) -> Self {
         Self { metric: metric.into(), followed, disorder: None, passed_over: None }
     }
 
-    /// Moves the value to a clock that has stepped before `next`, a reading of another metric. Returns the reading that was passed over,
-    /// if it fits the new clock.
-    pub(super) fn step_clock(&mut self, step_ms: i64, next: Followed, is_untimed: bool) -> Option<Followed> {
-        self.followed.time_ms = self.followed.time_ms.saturating_add(step_ms).min(next.time_ms);
+    /// Moves the value to the new clock. Returns the reading that was passed over, if it fits that clock.
+    pub(super) fn step_clock(&mut self, step: ClockStep) -> Option<Followed> {
+        let ClockStep { length_ms, next, is_untimed, .. } = step;
+        self.followed.time_ms = self.followed.time_ms.saturating_add(length_ms).min(next.time_ms);
         // A time that has moved with an arrival says nothing about the device's clock.
         let is_untimed = is_untimed || self.disorder.as_ref().is_some_and(|disorder| disorder.is_untimed);
         self.disorder = is_untimed.then(|| Box::new(Disorder { is_untimed, ..Disorder::default() }));
         let reading = *self.passed_over.take()?;
         let until_ms = next.time_ms - (reading.elapsed_ms(next.arrival_ms) - STEP_MIN_MS).max(0);
-        (self.followed.time_ms < reading.time_ms && reading.time_ms <= until_ms).then_some(reading)
+        let is_new = self.followed.time_ms < reading.time_ms || step.precedes_in_batch(reading);
+        (is_new && reading.time_ms <= until_ms).then_some(reading)
     }
 }
 

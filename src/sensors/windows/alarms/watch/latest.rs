@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Cause, Observer, Watch};
 use crate::aggregates::{Point, with_known_labels};
 use crate::alarms::condition::{Evaluation, Inputs, Verdict};
-use crate::alarms::latest::{Gap, Held, Pace};
+use crate::alarms::latest::{ClockStep, Gap, Held, Pace};
 use crate::alarms::order::{Followed, Heard, Order};
 use crate::alarms::rules::{Kind, Rule};
 use crate::devices::Row;
@@ -26,6 +26,7 @@ impl<O: Observer> Watch<'_, O> {
         };
         let held = &mut latest.values[index];
         let (last, mut replaced) = (held.followed, Vec::new());
+        let oldest_ms = held.disorder.as_ref().and_then(|disorder| Some(disorder.behind?.oldest_ms));
         match heard.order(Some(last), &mut held.disorder, false) {
             Order::Old | Order::Repeated => {
                 if next.time_ms < last.time_ms {
@@ -36,7 +37,17 @@ impl<O: Observer> Watch<'_, O> {
                 }
                 return 0;
             }
-            Order::Stepped => replaced = self.step_latest(index, last, heard),
+            Order::Stepped => {
+                let length_ms = (next.time_ms - last.elapsed_ms(next.arrival_ms)).saturating_sub(last.time_ms);
+                let step = ClockStep {
+                    length_ms,
+                    next,
+                    is_untimed: heard.is_untimed,
+                    last_arrival_ms: last.arrival_ms,
+                    oldest_ms,
+                };
+                replaced = self.step_latest(index, step);
+            }
             Order::Stuck if is_waiting => next.arrival_ms = last.arrival_ms,
             Order::Next | Order::Stuck => {}
         }
@@ -80,21 +91,19 @@ impl<O: Observer> Watch<'_, O> {
         }
     }
 
-    /// Moves the other values and the running durations with a clock that has stepped between `last` and this reading. Returns the readings
-    /// that now turn out to be the newest of their metrics, each with the index of its value.
+    /// Moves the other values and the running durations with the clock. Returns the readings that now turn out to be the newest of their
+    /// metrics, each with the index of its value.
     #[cold]
-    fn step_latest(&mut self, own_index: usize, last: Followed, heard: &Heard<'_>) -> Vec<(usize, Followed)> {
-        let next = heard.as_followed();
-        let step_ms = (next.time_ms - last.elapsed_ms(next.arrival_ms)).saturating_sub(last.time_ms);
-        if step_ms == 0 {
+    fn step_latest(&mut self, own_index: usize, step: ClockStep) -> Vec<(usize, Followed)> {
+        if step.length_ms == 0 {
             return Vec::new();
         }
         for alarm in self.subject.alarms.iter_mut().filter(|alarm| alarm.kind == Kind::Latest) {
-            alarm.move_duration(step_ms);
+            alarm.move_duration(step.length_ms);
         }
         let values = self.subject.latest.iter_mut().flat_map(|latest| &mut latest.values).enumerate();
         let others = values.filter(|(index, _)| *index != own_index);
-        others.filter_map(|(index, held)| Some((index, held.step_clock(step_ms, next, heard.is_untimed)?))).collect()
+        others.filter_map(|(index, held)| Some((index, held.step_clock(step)?))).collect()
     }
 
     /// Judges the rules that have a bit in `readers`.
