@@ -120,7 +120,8 @@ impl Input {
                     if window.contains("session") { "final" } else { dice.pick(&["final", "changes", "on_time"]) };
                 let dedup = dice.pick(&["", "[input.dedup]\nby = \"reading\"\nkeep = \"30s\"\n"]);
                 let dice = &mut Dice::new(seed, 52);
-                let mapping = dice.pick(&["", if seed % 8 < 5 { VALVE } else { "" }, EXPRESSIONS]);
+                let valve = if seed % 8 < 5 { VALVE } else { "" };
+                let mapping = dice.pick(&[valve, valve, EXPRESSIONS]);
                 let schedule = if window.contains("kind") { "" } else { "restarts_each = \"window\", " };
                 let counter = dice.pick(&["", "falls_back = true, ", schedule]);
                 let extra = extra.replace("wrap_at", &format!("{counter}wrap_at"));
