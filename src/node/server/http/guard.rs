@@ -75,7 +75,8 @@ async fn buffer_body(request: Request, bytes_max: u64) -> Result<Request, HttpEr
     let (parts, mut body) = request.into_parts();
     let mut bytes = Vec::new();
     let mut size = body.size_hint().lower();
-    if size <= DRAINED_BYTES_MAX {
+    let read_bytes_max = bytes_max.max(DRAINED_BYTES_MAX);
+    if size <= read_bytes_max {
         size = 0;
         while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
             let frame =
@@ -84,7 +85,7 @@ async fn buffer_body(request: Request, bytes_max: u64) -> Result<Request, HttpEr
             size = size.saturating_add(u64::try_from(data.len()).unwrap_or(u64::MAX));
             if size <= bytes_max {
                 bytes.extend_from_slice(&data);
-            } else if size > DRAINED_BYTES_MAX {
+            } else if size > read_bytes_max {
                 break;
             }
         }

@@ -33,6 +33,14 @@ fn headers(token: &str) -> String {
 }
 
 #[test]
+fn a_large_body_arrives_whole_if_the_limit_allows_it() {
+    let (server, _tokens) = server_with(ServerOptions { body_bytes_max: 4 << 20, ..fixture::options() });
+    let response = server.post("/v1/resume", &alice(), &(" ".repeat(2 << 20) + r#"{"reason":"rack 4"}"#));
+    assert_eq!(response.status, 202, "{}", response.body);
+    assert_eq!(server.source.asked.lock()[0].reason, "rack 4");
+}
+
+#[test]
 fn an_operation_reaches_the_leader_with_name_reason_and_request_id() {
     let (server, _tokens) = server();
     let body = r#"{"partitions":[0],"to":"hotspare-1","reason":"rack 4"}"#;
