@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use hotspare_os::services::spawn_io;
@@ -51,8 +51,8 @@ pub(crate) struct Pool {
     access: Arc<Access>,
     timeout: Duration,
     brokers: Mutex<BTreeMap<String, Arc<Broker>>>,
-    /// The number of requests that wait for a connection. Spare connections give way to them.
-    waiting: AtomicUsize,
+    /// Each request that waits for a connection holds a clone, until it ends or is cancelled. Spare connections give way to them.
+    waiters: Arc<()>,
 }
 
 #[derive(Default)]
@@ -120,7 +120,11 @@ impl Broker {
 
 impl Pool {
     pub(super) fn new(access: Arc<Access>, timeout: Duration) -> Arc<Self> {
-        Arc::new(Self { access, timeout, brokers: Mutex::default(), waiting: AtomicUsize::new(0) })
+        Arc::new(Self { access, timeout, brokers: Mutex::default(), waiters: Arc::default() })
+    }
+
+    fn waiting(&self) -> usize {
+        Arc::strong_count(&self.waiters) - 1
     }
 
     fn broker(&self, address: &str) -> Arc<Broker> {
@@ -140,18 +144,15 @@ impl Pool {
         if let Some(connection) = broker.least_busy(lane) {
             return Ok(connection);
         }
-        self.waiting.fetch_add(1, Ordering::Relaxed);
-        let connecting = broker.connecting.lock().await;
+        let _waiter = Arc::clone(&self.waiters);
+        let _connecting = broker.connecting.lock().await;
         let failure = broker.failure.lock().clone();
         // Share the result of an attempt that ended while this task waited.
-        let result = match (broker.least_busy(lane), failure) {
+        match (broker.least_busy(lane), failure) {
             (Some(connection), _) => Ok(connection),
             (None, Some(failure)) if failure.at >= begin => Err(failure.error),
             (None, _) => self.connect(address, &broker).await.map(|connection| broker.add(lane, connection)),
-        };
-        drop(connecting);
-        self.waiting.fetch_sub(1, Ordering::Relaxed);
-        result
+        }
     }
 
     /// The caller holds `broker.connecting`.
@@ -241,7 +242,7 @@ impl Pool {
     pub(crate) async fn open_spare(&self, address: &str, lane: Lane, count: usize) -> Result<(), RequestError> {
         let broker = self.broker(address);
         let Ok(_connecting) = broker.connecting.try_lock() else { return Ok(()) };
-        if broker.connections(lane).len() < count && self.waiting.load(Ordering::Relaxed) == 0 {
+        if broker.connections(lane).len() < count && self.waiting() == 0 {
             broker.add(lane, self.connect(address, &broker).await?);
         }
         Ok(())
@@ -278,6 +279,7 @@ impl Pool {
 mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::{TcpListener, TcpStream};
+    use std::task::{Context, Waker};
 
     use kafka_protocol::messages::api_versions_response::ApiVersion;
     use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, MetadataResponse};
@@ -331,6 +333,19 @@ mod tests {
     }
 
     #[test]
+    fn a_cancelled_request_no_longer_holds_spare_connections_back() {
+        let access = Access::new(Arc::new(|_| Ok(Properties::new())), ClientKind::Consumer);
+        let pool = Pool::new(access, Duration::from_secs(600));
+        let broker = pool.broker("broker");
+        let _connecting = broker.connecting.try_lock().unwrap();
+        let mut request = Box::pin(pool.connection("broker", Lane::Control));
+        assert!(request.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        assert_eq!(pool.waiting(), 1);
+        drop(request);
+        assert_eq!(pool.waiting(), 0);
+    }
+
+    #[test]
     fn waiting_requests_share_one_attempt_to_connect() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -341,7 +356,7 @@ mod tests {
                 scope.spawn(|| assert!(task::block_on(pool.connection(&address, Lane::Control)).is_err()));
             }
             let accepted = listener.accept().unwrap();
-            while pool.waiting.load(Ordering::Relaxed) < 20 {
+            while pool.waiting() < 20 {
                 std::thread::yield_now();
             }
             drop(accepted);
