@@ -22,7 +22,8 @@ fn is_cut() -> bool {
     if !IS_CUT.load(Ordering::Acquire) {
         return false;
     }
-    let until = *UNTIL.lock();
+    // Hold the lock over the store, which could otherwise end a cut that has just begun.
+    let until = UNTIL.lock();
     let is_cut = until.is_some_and(|until| until > Instant::now());
     IS_CUT.store(is_cut, Ordering::Release);
     is_cut
