@@ -2,12 +2,16 @@
 //! crates to the build.
 
 use std::fs;
+use std::sync::LazyLock;
 
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
 use prometheus::{IntCounter, IntGauge};
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, getrlimit};
+
+/// Read once, because it moves with each step of the clock, which would look like a restart.
+static BOOT_TIME_S: LazyLock<Option<u64>> = LazyLock::new(boot_time_s);
 
 /// Fields of `/proc/self/stat`.
 #[derive(Debug, PartialEq)]
@@ -39,7 +43,7 @@ pub(super) fn families() -> Vec<MetricFamily> {
     let text = fs::read("/proc/self/stat").unwrap_or_default();
     let Some(stat) = Stat::parse(&String::from_utf8_lossy(&text)) else { return Vec::new() };
     let seconds = |ticks| ticks / clock_ticks_per_second();
-    let started_at = boot_time_s().map(|boot_s| boot_s + seconds(stat.start_ticks));
+    let started_at = BOOT_TIME_S.map(|boot_s| boot_s + seconds(stat.start_ticks));
     let gauges = [
         ("process_open_fds", "Number of open file descriptors.", open_files()),
         ("process_max_fds", "Maximum number of open file descriptors.", getrlimit(Resource::Nofile).current),
