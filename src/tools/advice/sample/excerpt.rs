@@ -38,10 +38,13 @@ pub(super) struct Excerpt {
     novel_bytes: usize,
 }
 
-/// The hashes of the texts between a quote and `":`.
+/// The hashes of the texts between a quote and `":`. A field that is null has another hash, so that its first value is new too.
 fn field_names(value: &[u8]) -> impl Iterator<Item = u64> {
     let parts = || value.split(|byte| *byte == b'"');
-    parts().zip(parts().skip(1)).filter(|(_, next)| next.starts_with(b":")).map(|(name, _)| xxh3_64(name))
+    parts().zip(parts().skip(1)).filter_map(|(name, next)| {
+        let is_null = next.strip_prefix(b":")?.trim_ascii_start().starts_with(b"null");
+        Some(xxh3_64(name) ^ u64::from(is_null))
+    })
 }
 
 fn value_of((_, record): &Record) -> &[u8] {
@@ -140,6 +143,14 @@ mod tests {
         let (indexes, _) =
             kept(50_000, |index| format!(r#"{{"{}":"{padding}"}}"#, if index == 31_234 { "battery" } else { "text" }));
         assert!(indexes.contains(&31_234) && indexes.len() < 5_000);
+    }
+
+    #[test]
+    fn a_rare_value_of_a_field_is_kept() {
+        let padding = "x".repeat(1_000);
+        let battery = |index| if index == 31_234 { "3.1" } else { "null" };
+        let (indexes, _) = kept(50_000, |index| format!(r#"{{"text":"{padding}","battery": {}}}"#, battery(index)));
+        assert!(indexes.contains(&31_234));
     }
 
     #[test]
