@@ -24,7 +24,8 @@ pub struct Limit {
     pub max_bytes: u64,
     /// What counts towards the limit besides the stored states and their copies for checkpoints.
     pub overhead_bytes: u64,
-    /// The overhead and the stored states at their present size. Only for the memory, and absent in version 0.5.
+    /// The overhead and the stored states at their present size. Only for the limit of a cgroup, and absent in version 0.5.
+    /// A node that reports this takes no checkpoint that would exceed the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used_bytes: Option<u64>,
     /// The recent peak of the overhead, once the node has lost a standby for lack of memory.
@@ -41,6 +42,8 @@ pub(crate) enum Need {
     Standby,
     /// The partition lacks an active, or the node has been assigned the replica already.
     Essential,
+    /// The partition lacks an active, and fits nowhere with the copy for a checkpoint. The node then does without checkpoints.
+    LastResort,
 }
 
 impl Limit {
@@ -49,6 +52,12 @@ impl Limit {
     pub fn excess_bytes(self, largest_bytes: u64) -> u64 {
         let Some(used_bytes) = self.used_bytes else { return 0 };
         used_bytes.saturating_add(largest_bytes).saturating_sub(self.max_bytes / 100 * FULL_PERCENT)
+    }
+
+    /// What is left for the copy of a checkpoint.
+    #[must_use]
+    pub fn free_bytes(self) -> Option<u64> {
+        Some(self.max_bytes.saturating_sub(self.used_bytes?))
     }
 
     /// Standbys that neither cover the excess nor would make a difference are worth more than their memory.
@@ -67,17 +76,18 @@ impl Capacity {
         let percent = match need {
             Need::Balance => 80,
             Need::Standby => 85,
-            Need::Essential => FULL_PERCENT,
+            Need::Essential | Need::LastResort => FULL_PERCENT,
         };
-        let mut memory = self.memory;
-        if let Some(limit) = &mut memory
-            && need != Need::Essential
-        {
-            limit.overhead_bytes = limit.peak_overhead_bytes.unwrap_or(limit.overhead_bytes);
-        }
-        let fits_memory = memory.is_none_or(|limit| limit.allows(bytes.saturating_add(largest_bytes), percent));
+        let is_essential = matches!(need, Need::Essential | Need::LastResort);
+        let fits_memory = self.memory.is_none_or(|mut limit| {
+            if !is_essential {
+                limit.overhead_bytes = limit.peak_overhead_bytes.unwrap_or(limit.overhead_bytes);
+            }
+            let copy_bytes = if need == Need::LastResort && limit.used_bytes.is_some() { 0 } else { largest_bytes };
+            limit.allows(bytes.saturating_add(copy_bytes), percent)
+        });
         let stays_ready = self.state.is_none_or(|limit| limit.allows(bytes, STATE_PERCENT));
-        fits_memory && (stays_ready || need == Need::Essential)
+        fits_memory && (stays_ready || is_essential)
     }
 
     /// The lower of the two limits.

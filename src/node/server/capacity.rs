@@ -20,6 +20,7 @@ use crate::replication::ReplicaStatus;
 /// The alerts use the same threshold.
 const WARNING_PERCENT: u64 = 80;
 const MACHINE: &str = "the machine";
+const DATA_LIMIT: &str = "ulimit -d";
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// A replica that leaves this soon after the memory was nearly full was dropped for that reason.
 const DROPPED_WITHIN: Duration = Duration::from_secs(5);
@@ -59,6 +60,13 @@ impl Sample {
         let confirmed_bytes = overhead_bytes.min(self.last_overhead_bytes.unwrap_or(u64::MAX));
         self.last_overhead_bytes = Some(overhead_bytes);
         self.limit = Some(Limit { max_bytes: memory.max, overhead_bytes: confirmed_bytes, ..Limit::default() });
+    }
+
+    fn limit_for_planner(&self, sizes: &Sizes, pressure: &mut Pressure, now: Instant) -> Option<Limit> {
+        let limit = self.limit?;
+        // This limit also counts memory that was freed, so dropping a standby would gain nothing.
+        let counts_freed = self.memory.is_some_and(|memory| memory.key == DATA_LIMIT);
+        Some(if counts_freed { limit } else { pressure.complete(limit, sizes, now) })
     }
 }
 
@@ -126,7 +134,7 @@ fn tightest_limit(root: &Path, data_limit: Option<u64>) -> Option<LimitUsage> {
     let limits = [
         (MACHINE, resident, proc_bytes(root, "meminfo", "MemTotal:")),
         ("the cgroup", resident, cgroup_limit(root)),
-        ("ulimit -d", proc_bytes(root, "self/status", "VmData:"), data_limit),
+        (DATA_LIMIT, proc_bytes(root, "self/status", "VmData:"), data_limit),
     ];
     let known = limits.into_iter().filter_map(|(key, used, max)| Some(LimitUsage { key, used: used?, max: max? }));
     known.min_by_key(|limit| limit.max.saturating_sub(limit.used))
@@ -178,10 +186,9 @@ impl Sizes {
     pub(crate) fn capacity(&self, config: &Config, pressure: &mut Pressure, now: Instant) -> Capacity {
         let max_bytes = config.node.state_bytes_max.get();
         let overhead_bytes = self.state_bytes.saturating_sub(self.stored_bytes);
-        // A state on disk may be larger than the memory.
-        let memory = if config.state.on_disk { None } else { SAMPLE.lock().limit };
         Capacity {
-            memory: memory.map(|limit| pressure.complete(limit, self, now)),
+            // A state on disk may be larger than the memory.
+            memory: if config.state.on_disk { None } else { SAMPLE.lock().limit_for_planner(self, pressure, now) },
             state: (max_bytes > 0).then_some(Limit { max_bytes, overhead_bytes, ..Limit::default() }),
         }
     }
@@ -284,6 +291,16 @@ mod tests {
         assert_eq!(overhead("the cgroup", 360, idle), Some(60));
         assert_eq!([460, 360, 460, 460].map(|used| overhead("the cgroup", used, idle).unwrap()), [60, 60, 60, 160]);
         assert_eq!(overhead(MACHINE, 360, idle), None);
+    }
+
+    #[test]
+    fn only_a_limit_that_a_dropped_standby_relieves_costs_one() {
+        for (key, excess_bytes) in [("the cgroup", 40), (DATA_LIMIT, 0)] {
+            let mut sample = Sample { memory: None, limit: None, sizes: None, last_overhead_bytes: None };
+            sample.record(Some(LimitUsage { key, used: 990, max: 1_000 }));
+            let limit = sample.limit_for_planner(&Sizes::default(), &mut Pressure::default(), Instant::now());
+            assert_eq!(limit.unwrap().excess_bytes(0), excess_bytes);
+        }
     }
 
     #[test]

@@ -156,6 +156,8 @@ impl Replicas for Reporter {
         });
         sizes.publish_to_sampler();
         self.statuses.set_memory_tight(sizes.is_memory_tight());
+        let capacity = sizes.capacity(&self.config, &mut self.pressure.lock(), now);
+        self.statuses.set_free_bytes(capacity.memory.and_then(|limit| limit.free_bytes()));
         let machine = &self.config.node.machine;
         let loaded = self.health.config();
         let configured_hash = loaded.settings_hash;
@@ -189,7 +191,7 @@ impl Replicas for Reporter {
             alarm_rules,
             delivery: self.delivery.reports(),
             devices: self.table.report(&mut replicas),
-            capacity: Some(sizes.capacity(&self.config, &mut self.pressure.lock(), now)),
+            capacity: Some(capacity),
             machine: (!machine.is_empty()).then(|| machine.clone()),
             // The control plane adds what it knows about its peers.
             ..self.watch.report(replicas, now)

@@ -132,6 +132,12 @@ impl<M: StateMachine> Checkpointer<M> {
             && self.postponed_until.is_none_or(|until| Instant::now() >= until)
             && (self.last_at.is_none_or(|at| at.elapsed() >= self.context.checkpoints.interval)
                 || new_records >= records_max)
+            && self.has_memory()
+    }
+
+    fn has_memory(&self) -> bool {
+        let Some(free_bytes) = self.status.node.free_bytes() else { return true };
+        self.status.update(|status| status.stored_bytes) <= free_bytes
     }
 
     fn take(
@@ -244,6 +250,17 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let checkpoints = checkpointer(&folder);
         assert_eq!([8 * ENTRIES - 1, 8 * ENTRIES].map(|next| checkpoints.is_due(&replica(next))), [false, true]);
+    }
+
+    #[test]
+    fn a_checkpoint_waits_until_its_copy_fits_in_memory() {
+        let folder = tempfile::tempdir().unwrap();
+        let checkpoints = checkpointer(&folder);
+        checkpoints.status.update(|status| status.stored_bytes = 100);
+        for (free_bytes, is_due) in [(Some(99), false), (Some(100), true), (None, true)] {
+            checkpoints.context.statuses.set_free_bytes(free_bytes);
+            assert_eq!(checkpoints.is_due(&replica(8 * ENTRIES)), is_due);
+        }
     }
 
     #[test]

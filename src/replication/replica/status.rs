@@ -60,6 +60,7 @@ impl<M: StateMachine> Default for Statuses<M> {
             broker_clock: Mutex::default(),
             format_level: Mutex::default(),
             is_memory_tight: Mutex::default(),
+            free_bytes: Mutex::default(),
             incidents: Mutex::default(),
         }))
     }
@@ -74,6 +75,7 @@ struct Shared<M: StateMachine> {
     broker_clock: Mutex<BrokerClock>,
     format_level: Mutex<Option<u32>>,
     is_memory_tight: Mutex<bool>,
+    free_bytes: Mutex<Option<u64>>,
     incidents: Mutex<Vec<IncidentReport>>,
 }
 
@@ -213,6 +215,15 @@ impl<M: StateMachine> Statuses<M> {
     /// While memory is tight, the node copies only one state at a time for a checkpoint.
     pub fn set_memory_tight(&self, is_tight: bool) {
         *self.0.is_memory_tight.lock() = is_tight;
+    }
+
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        *self.0.free_bytes.lock()
+    }
+
+    /// The node copies no larger state for a checkpoint, because it would be killed. The changelog still has the state.
+    pub fn set_free_bytes(&self, bytes: Option<u64>) {
+        *self.0.free_bytes.lock() = bytes;
     }
 
     /// Notes what the wall clocks of the live nodes show now.

@@ -129,12 +129,15 @@ impl Wanted<'_> {
         if is_routine || holders.standbys.iter().any(|node| inventory.can_succeed(*node)) {
             return;
         }
-        let nodes = inventory.promotable_nodes().filter(|node| !holders.contains(*node));
-        let options = nodes.filter_map(|node| Some((node, evictions_for(&self.layout, partition, node, working)?)));
-        let best = options.min_by_key(|(node, evicted)| {
-            (evicted.len(), self.layout.cost(partition, *node, *node, Estimate::Reported))
-        });
-        let Some((node, evicted)) = best else { return };
+        let best_for = |need| {
+            let nodes = self.layout.free_nodes(partition);
+            let options =
+                nodes.filter_map(|node| Some((node, evictions_for(&self.layout, partition, node, need, working)?)));
+            options.min_by_key(|(node, evicted)| {
+                (evicted.len(), self.layout.cost(partition, *node, *node, Estimate::Reported))
+            })
+        };
+        let Some((node, evicted)) = best_for(Need::Essential).or_else(|| best_for(Need::LastResort)) else { return };
         for other in evicted {
             self.layout.remove_standby(other, node);
             self.evicted.insert((other, node));
@@ -203,11 +206,12 @@ fn evictions_for(
     layout: &Layout<'_>,
     partition: PartitionId,
     node: NodeId,
+    need: Need,
     working: &[PartitionId],
 ) -> Option<Vec<PartitionId>> {
     let mut layout = Cow::Borrowed(layout);
     let mut evicted = Vec::new();
-    while !layout.fits(partition, node, Need::Essential) {
+    while !layout.fits(partition, node, need) {
         let other = evictable(&layout, node, working).max_by_key(|other| layout.copies(*other))?;
         layout.to_mut().remove_standby(other, node);
         evicted.push(other);

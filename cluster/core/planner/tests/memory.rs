@@ -127,6 +127,23 @@ fn a_growing_state_loses_its_standbys_one_by_one_and_they_are_named() {
 }
 
 #[test]
+fn a_partition_that_has_lost_its_standby_for_a_checkpoint_still_gets_a_successor() {
+    // Two states of 400 MiB fit without the copy, and two of 600 do not.
+    for (size_mib, is_promoted) in [(400, true), (600, false)] {
+        let mut site = Site::of(3, 1, &[100; 3]);
+        (1..=3).for_each(|id| site.set_limit(id, 1_200));
+        site.used_percent = Some(100);
+        site.grow_to(size_mib);
+        site.settle();
+        assert_eq!(unprotected(&site).len(), 3);
+        let active = site.world.active(0);
+        site.kill(active);
+        site.settle();
+        assert_eq!(site.live().contains(&NodeId(site.world.active(0))), is_promoted);
+    }
+}
+
+#[test]
 fn a_state_that_swings_loses_a_standby_once() {
     let mut site = nearly_full();
     site.grow_to(125);

@@ -105,6 +105,12 @@ impl Site {
         limit.is_none_or(|limit| self.needed_mib(id, further) * MIB * 100 <= limit.max_bytes * percent)
     }
 
+    fn fits_without_checkpoints(&self, id: NodeId) -> bool {
+        let limit = self.world.nodes[&id].report.capacity.and_then(|capacity| capacity.memory);
+        let bytes = (OVERHEAD_MIB + self.state_mib(id)) * MIB;
+        limit.is_some_and(|limit| limit.used_bytes.is_some() && bytes * 100 <= limit.max_bytes * 95)
+    }
+
     pub(super) fn warm_copies(&self, partition: PartitionId) -> usize {
         let replicas = self.live().into_iter().filter_map(|id| self.world.nodes[&id].report.replica(partition));
         replicas.filter(|replica| replica.role != Role::Restoring).count()
@@ -144,7 +150,8 @@ impl Site {
         self.world.confirm_all();
         for (id, held, report) in before {
             let added = self.held(id).iter().filter(|partition| !held.contains(partition)).count();
-            assert!(added == 0 || self.is_within(if is_rescue { 95 } else { 85 }, id, None), "{id} is too full");
+            let fits = self.is_within(if is_rescue { 95 } else { 85 }, id, None);
+            assert!(added == 0 || fits || (is_rescue && self.fits_without_checkpoints(id)), "{id} is too full");
             self.restores += added;
             let replicas = &mut self.node(id.0).report.replicas;
             for new in replicas.iter_mut().filter(|replica| report.replica(replica.partition).is_none()) {
