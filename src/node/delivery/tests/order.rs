@@ -68,6 +68,57 @@ fn a_new_alarm_does_not_wait_for_the_events_that_a_successor_sends_again() {
 }
 
 #[test]
+fn a_refused_event_does_not_use_up_a_rate_limit() {
+    let mut world = refuse_ends(0);
+    (0..2).for_each(|_| drop(world.toggle("warm", "f0")));
+    world.run(60);
+    let mut follows_refusal = false;
+    world.status = Box::new(move |event| {
+        let is_refused = event["state"] == "cleared";
+        match std::mem::replace(&mut follows_refusal, is_refused) {
+            _ if is_refused => 422,
+            true => 429,
+            false => 200,
+        }
+    });
+    world.toggle("warm", "f0");
+    assert_eq!(world.run(30), ["f0 raised"]);
+    world.status = Box::new(|_| 200);
+    assert_eq!(world.run(10), ["f0 cleared", "f0 raised"]);
+}
+
+#[test]
+fn an_event_that_was_passed_holds_nothing_up_if_it_fails_in_another_way() {
+    let mut world = refuse_ends(1);
+    world.run(30);
+    world.status = Box::new(|event| if event["id"] == "0" { 503 } else { 200 });
+    world.toggle("warm", "f0");
+    assert_eq!(world.run(10), ["f0 cleared"]);
+}
+
+#[test]
+fn a_refused_repeat_holds_up_no_all_clear() {
+    let mut world = refuse_ends(1);
+    world.run(30);
+    world.status = Box::new(|event| if event["state"] == "raised" { 409 } else { 200 });
+    assert_eq!(world.run(10), ["f0 cleared"]);
+    world.toggle("warm", "f0");
+    assert_eq!(world.run(10), ["f0 cleared"]);
+    assert_eq!(world.position.next, world.end());
+}
+
+#[test]
+fn a_refused_alarm_takes_one_place_in_the_position() {
+    let mut world = World::new(Kind::Webhook);
+    world.status = Box::new(|event| if event["id"].as_str().unwrap().parse::<u32>().unwrap() < 60 { 400 } else { 200 });
+    (0..3).for_each(|_| world.toggle_many("warm", "bad", 60));
+    world.toggle_many("warm", "f", 500);
+    assert_eq!(world.run(60).len(), 560);
+    world.fail_over();
+    assert!(world.run(60).is_empty());
+}
+
+#[test]
 fn the_end_of_an_alarm_does_not_pass_its_beginning() {
     let mut world = World::new(Kind::Webhook);
     world.status = Box::new(|event| if event["state"] == "raised" { 422 } else { 200 });
@@ -320,7 +371,7 @@ proptest! {
                 0 => world.fail_over(),
                 1 => world.status = Box::new(move |event| [200, 422][usize::from(event["state"] == "cleared")]),
                 8 => world.store_time = Duration::from_millis(40 * u64::from(more_steps)),
-                2 => world.status = Box::new(move |event| [200, 500, 503][(event["id"].to_string().len() + number) % 3]),
+                2 => world.status = Box::new(move |event| [200, 500, 503, 504][(event["id"].to_string().len() + number) % 4]),
                 3 => world.status = Box::new(|_| 500),
                 device => {
                     let device = (device % 2).to_string();

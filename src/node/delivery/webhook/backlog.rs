@@ -143,11 +143,16 @@ impl Backlog {
         for (rule, lane) in &self.lanes {
             let parked = || lane.retries.parked.iter().flat_map(|(key, subject)| subject.exceptions(*key));
             let mut next = lane.next();
-            if parked().nth(room).is_none() {
-                room -= parked().count();
-                for (key, offset) in parked() {
-                    exceptions.entry(key).or_insert(offset);
+            let mut own = BTreeMap::new();
+            for (key, offset) in parked() {
+                own.entry(key).or_insert(offset);
+                if own.len() > room {
+                    break;
                 }
+            }
+            if own.len() <= room {
+                room -= own.len();
+                exceptions.append(&mut own);
             } else {
                 next = parked().map(|(_, offset)| offset).chain(next).min();
             }

@@ -93,7 +93,7 @@ impl Retries {
             self.next_pass_at = now + self.backoff;
             self.scan.unloaded = Some(Offset(0)..FROM_STATE);
             for subject in self.parked.values_mut() {
-                subject.offer_oldest();
+                subject.begin_pass();
                 self.scan.records.extend(subject.offered_open_alarm());
             }
         }

@@ -1,6 +1,6 @@
 //! The undelivered events of a subject that has had a failure, and the order in which the webhook gets them.
 //!
-//! The oldest event is always offered first. If the webhook keeps refusing it, later events may pass it. If the webhook then accepts
+//! The oldest event is offered first. If the webhook keeps refusing it, later events may pass it. If the webhook then accepts
 //! the older event after all, the newest one is repeated.
 
 use std::collections::VecDeque;
@@ -23,11 +23,13 @@ struct Entry {
     offset: Offset,
     id: Key,
     failures: u32,
+    /// The webhook has accepted it before.
+    is_repeat: bool,
 }
 
 impl Entry {
     fn of(record: &Record) -> Self {
-        Self { offset: record.offset, id: record.event.id, failures: 0 }
+        Self { offset: record.offset, id: record.event.id, failures: 0, is_repeat: false }
     }
 }
 
@@ -45,6 +47,10 @@ pub(super) struct Subject {
     ahead: Option<Entry>,
     /// The last older event that the webhook has accepted since then.
     late: Option<Entry>,
+    /// The webhook was unavailable for an event that followed the oldest. That one may have used up a rate limit.
+    was_unavailable: bool,
+    /// The current pass has begun without the oldest event.
+    skips_oldest: bool,
 }
 
 impl Subject {
@@ -57,6 +63,8 @@ impl Subject {
             refused_since: None,
             ahead: None,
             late: None,
+            was_unavailable: false,
+            skips_oldest: false,
         }
     }
 
@@ -70,6 +78,12 @@ impl Subject {
             self.waiting.pop_back_if(|entry| entry.offset == FROM_STATE);
             self.ahead.take_if(|entry| entry.offset == FROM_STATE);
             self.offer.take_if(|offset| *offset == FROM_STATE);
+        }
+        // A newer event restores the order too, and must not wait for a repeat that the webhook refuses.
+        let is_outdated =
+            |entry: &mut Entry| entry.is_repeat && entry.offset < record.offset && record.offset != FROM_STATE;
+        if let Some(repeat) = self.waiting.pop_back_if(is_outdated) {
+            self.offer.take_if(|offset| *offset == repeat.offset);
         }
         if let Err(index) = self.find(record.offset) {
             self.waiting.insert(index, Entry::of(record));
@@ -96,7 +110,15 @@ impl Subject {
         self.waiting.is_empty()
     }
 
-    pub(super) fn offer_oldest(&mut self) {
+    pub(super) fn begin_pass(&mut self) {
+        self.skips_oldest = std::mem::take(&mut self.was_unavailable) && !self.skips_oldest;
+        match self.next_to_pass() {
+            Some(entry) if self.skips_oldest => self.offer = Some(entry.offset),
+            _ => self.offer_oldest(),
+        }
+    }
+
+    fn offer_oldest(&mut self) {
         self.offer = self.waiting.front().map(|entry| entry.offset);
     }
 
@@ -117,7 +139,7 @@ impl Subject {
         if let Some(ahead) = self.ahead.filter(|ahead| ahead.offset > record.offset) {
             self.late = Some(Entry::of(record));
             if self.waiting.back().is_none_or(|newest| newest.offset < ahead.offset) {
-                self.waiting.push_back(ahead);
+                self.waiting.push_back(Entry { is_repeat: true, ..ahead });
             }
         } else {
             self.late = None;
@@ -150,14 +172,17 @@ impl Subject {
             // Without a response, the event may have arrived.
             if !failure.is_refusal() {
                 self.note_ahead(record);
+                self.was_unavailable = true;
             }
             return false;
         }
         self.committed_at = record.committed_at;
-        if !failure.is_refusal() || now - *self.refused_since.get_or_insert(now) < ORDER_KEPT_FOR {
+        // An event that was passed once holds nothing up, however it fails later.
+        let was_passed = self.refused_since.is_some() && self.ahead.is_some();
+        if !(failure.is_refusal() || was_passed) || now - *self.refused_since.get_or_insert(now) < ORDER_KEPT_FOR {
             return false;
         }
-        if now - record.committed_at >= AGE_MAX && self.has_ended(record) {
+        if failure.is_refusal() && now - record.committed_at >= AGE_MAX && self.has_ended(record) {
             self.give_up(record.offset);
             return true;
         }
