@@ -317,9 +317,10 @@ impl Outbox for AlertmanagerOutbox {
             if self.contact == Contact::Lost || !cx.feeds[&id].is_caught_up() {
                 continue;
             }
+            // `may_send` also renews the lease, which would otherwise end during each slow probe.
             if !partition.alerts.has_all_clear() {
                 partition.held_for = Duration::ZERO;
-            } else if !partition.may_resolve(cx.now) && cx.may_send(id) {
+            } else if cx.may_send(id) && !partition.may_resolve(cx.now) {
                 partition.held_for += elapsed;
             }
             let Partition { alerts, rounds, resolves_from, .. } = partition;

@@ -171,6 +171,15 @@ fn restarts_and_a_hanging_listing_together_delay_an_all_clear_by_20_s_and_the_fi
 }
 
 #[test]
+fn a_status_that_takes_longer_than_the_lease_holds_back_no_all_clear() {
+    let mut world = two_open_alarms();
+    world.probe_time = Duration::from_secs(2);
+    world.run(10);
+    world.toggle("warm", "f0");
+    assert!(world.run(10).contains(&"f0 resolved".to_owned()));
+}
+
+#[test]
 fn the_deadline_of_an_all_clear_counts_only_while_the_node_can_send() {
     let mut world = two_open_alarms();
     world.toggle("warm", "f0");

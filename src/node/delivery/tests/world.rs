@@ -60,6 +60,7 @@ pub(super) struct World {
     pub(super) firing: BTreeMap<String, Value>,
     pub(super) start_time: Box<dyn FnMut() -> Option<u32>>,
     pub(super) listing_time: Duration,
+    pub(super) probe_time: Duration,
     pub(super) fetch_time: Duration,
     pub(super) page_time: Duration,
     /// A position is lost if the node is replaced within this time.
@@ -120,6 +121,7 @@ impl World {
             firing: BTreeMap::new(),
             start_time: Box::new(|| Some(0)),
             listing_time: Duration::ZERO,
+            probe_time: Duration::ZERO,
             fetch_time: Duration::from_millis(1),
             page_time: Duration::ZERO,
             store_time: Duration::ZERO,
@@ -196,6 +198,7 @@ impl World {
             let is_post = matches!(command, Command::PostEvent(..) | Command::PostAlerts(_));
             let delay = match command {
                 Command::List(..) => self.listing_time,
+                Command::Probe => self.probe_time,
                 Command::Page(..) => self.page_time,
                 Command::Store(..) => self.store_time,
                 Command::Load(_, Load { stream: Stream::New, .. }) => self.first_load_time,
