@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use hotspare_machine::record::InputRecord;
-use hotspare_machine::replay::{Deduplication as _, Destination};
 use hotspare_os::task::sleep;
 use hotspare_replica::context::{GateState, InputGate};
 use hotspare_types::{Offset, PartitionId, Problem};
@@ -28,8 +27,7 @@ pub struct TableGate {
     /// Whether the partition has no usable version, so that the first newer one applies at once.
     needs_any: bool,
     is_replaying: bool,
-    /// Whether the alarm topic has events that the state has yet to reproduce. That outlasts the replay of the input.
-    has_events_ahead: bool,
+    repeats_switches: bool,
     /// The lowest offset at which a newer version is due.
     due_from: Option<Offset>,
     /// Transaction markers can lie between the next input offset and the record that was held.
@@ -47,7 +45,7 @@ impl TableGate {
             in_force: TableId::default(),
             needs_any: false,
             is_replaying: false,
-            has_events_ahead: false,
+            repeats_switches: false,
             due_from: None,
             held: Offset(0),
             waiting_since: None,
@@ -103,7 +101,7 @@ impl InputGate<Store> for TableGate {
         self.service.start();
         self.in_force = in_force;
         self.is_replaying = store.is_replaying_input();
-        self.has_events_ahead = store.has_notes(Destination::Alarms);
+        self.repeats_switches = store.repeats_switches();
         let is_supplied = self.supply_version(store);
         self.due_from = self.newer_versions().map(|version| self.due_offset(version)).min();
         if is_supplied {
@@ -126,7 +124,7 @@ impl InputGate<Store> for TableGate {
         };
         let mut due = self.newer_versions().filter(|version| self.is_immediate(version) || is_reached(version));
         // The lost commits have published the events of each version, and the ids of later alarms count those.
-        let due = if self.has_events_ahead { due.next() } else { due.next_back() };
+        let due = if self.repeats_switches { due.next() } else { due.next_back() };
         let version = match due {
             None if self.needs_any => self.newer_versions().next()?,
             due => due?,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hotspare_machine::replay::{Deduplication as _, Destination};
 use hotspare_types::Offset;
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +40,13 @@ impl Store {
     #[must_use]
     pub fn is_replaying_input(&self) -> bool {
         self.engine.is_replaying_input()
+    }
+
+    /// Whether a restored state has to pass through every version, to reproduce the events that are already published. That outlasts the
+    /// replay of the input. Earlier rules versions would give these events other ids, and so publish them again.
+    #[must_use]
+    pub fn repeats_switches(&self) -> bool {
+        self.settings.has(Switch::TableEventsAtWriteTime) && self.has_notes(Destination::Alarms)
     }
 
     /// The version in force, unless it has been supplied. Apply neither records nor time until then.

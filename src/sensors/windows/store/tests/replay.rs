@@ -165,6 +165,19 @@ fn alarms_that_changes_of_the_table_raised_with_one_time_are_neither_repeated_no
 }
 
 #[test]
+fn a_replay_repeats_the_switches_only_if_it_can_recognise_their_events() {
+    let text =
+        "[devices]\nkey = 'serial'\ncolumns = { limit = 9.0 }\n[[alarm]]\nname = 'high'\nraise = 'value > row.limit'\n";
+    for (version, repeats) in [(5, false), (6, true)] {
+        let settings = Arc::new(Arc::unwrap_or_clone(compiled(text)).with_rules_version(version).unwrap());
+        let mut lost = Pair::new(&settings);
+        let published = change_limits(&mut lost, DAY, LIMITS, true);
+        assert!(!lost.active.repeats_switches());
+        assert_eq!(restored(&settings, &published).active.repeats_switches(), repeats);
+    }
+}
+
+#[test]
 fn a_clear_for_that_passes_between_changes_of_the_table_also_passes_in_a_replay() {
     let rule =
         "[[alarm]]\nname = 'high'\nraise = 'value > row.limit'\nclear = 'value < row.limit - 1'\nclear_for = '15m'\n";
