@@ -18,7 +18,7 @@ pub(crate) struct ExportMark {
 
 impl ExportMark {
     pub(crate) fn is_meant(header: &str) -> bool {
-        simplified_name(header).starts_with("hotspareexport")
+        simplified_name(header).strip_prefix("hotspareexport").is_some_and(|rest| rest.contains(char::is_numeric))
     }
 }
 

@@ -81,6 +81,14 @@ fn a_deleted_row_goes_with_its_count_and_a_row_of_a_colleague_stays() {
 }
 
 #[test]
+fn a_column_of_the_user_names_no_export() {
+    let office = Office::new();
+    let sheet =
+        format!("{},Hotspare export date\nx,7,,,today\n", office.export.split(",hotspare-export").next().unwrap());
+    assert_eq!(office.edit(&[(&office.export, &sheet)], None).unwrap(), "x,7 y,2 z,3 ");
+}
+
+#[test]
 fn an_unknown_or_damaged_version_refuses_the_file() {
     let office = Office::new();
     assert!(office.edit(&[("export-1-", "export-9-")], None).unwrap_err().contains("export of version 9"));
