@@ -350,10 +350,10 @@ pub struct NodeDoc {
     pub kafka_ok: Option<bool>,
     /// Milliseconds since Kafka last responded to the node.
     pub kafka_age_ms: Option<u64>,
-    /// Hash of the `[input]`, `[window]` and `[output]` settings that the node uses.
+    /// Hash of the `[input]`, `[window]`, `[output]`, `[[alarm]]` and `[devices]` settings that the node uses.
     pub semantics_hash: Option<String>,
-    /// Whether the node's configured `[input]`, `[window]` or `[output]` differ from the cluster's and are therefore
-    /// ignored.
+    /// Whether the node's configured `[input]`, `[window]`, `[output]`, `[[alarm]]` or `[devices]` differ from the
+    /// cluster's and are therefore ignored.
     #[serde(default)]
     pub settings_differ: bool,
     /// How the node's configuration files compare with what is in effect; null before format level 8.
@@ -362,7 +362,7 @@ pub struct NodeDoc {
     /// The versions of the aggregation rules that the node supports; null before format level 5.
     #[serde(default)]
     pub rules: Option<String>,
-    /// Hash of the node's settings outside `[input]`, `[window]` and `[output]` that must be equal on all nodes.
+    /// Hash of the node's settings that must be equal on all nodes, except those of `semantics_hash`.
     #[serde(default)]
     pub config_hash: Option<String>,
     /// Reasons why stopping the node now is unsafe; empty if it is safe, null if not reported.
@@ -538,7 +538,7 @@ pub struct ProgressDoc {
     pub entries: u64,
     /// Digest of the state, 32 hex digits.
     pub digest: String,
-    /// Hash of the `[input]`, `[window]` and `[output]` settings, 16 hex digits.
+    /// Hash of the `[input]`, `[window]`, `[output]`, `[[alarm]]` and `[devices]` settings, 16 hex digits.
     pub semantics_hash: String,
     /// The partition's record and reading counts since its first input record.
     pub counters: CountersDoc,

@@ -26,7 +26,8 @@ pub(crate) fn show(config: &Config, out: &mut dyn Write, err: &mut dyn Write) ->
     found.sort_by_key(|(_, partitions)| partitions.len());
     let Some((settings, _)) = found.pop() else {
         return Err(Failure::other(format!(
-            "topic \"{}\" has no commit that records settings. Repair: start the cluster, or check cluster.name and input.topic",
+            "topic \"{}\" has no commit with settings that this program can read. Repair: start the cluster, use the nodes' version, or \
+             check cluster.name and input.topic",
             config.topics.changelog()
         )));
     };
@@ -44,7 +45,9 @@ pub(crate) fn run(config: &Config, out: &mut dyn Write) -> CommandResult {
         match comparison {
             Comparison::NoCommit => writeln!(out, "no commit yet; this configuration will be used")?,
             Comparison::Same => writeln!(out, "the same settings")?,
-            Comparison::Unrecorded => writeln!(out, "different settings, which the changelog does not record")?,
+            Comparison::Unrecorded => {
+                writeln!(out, "different settings, which the changelog does not record, or which need a newer program")?
+            }
             Comparison::Different(rows) => {
                 write!(out, "different settings; the cluster keeps its own\n{}", render(rows))?
             }

@@ -184,8 +184,8 @@ pub enum VerifyError {
     )]
     Deleted { what: String, begin: i64, missing: u64 },
     #[error(
-        "partition {partition} was written with other settings of [input], [window] and [output] (hash {found:016x}, this \
-         configuration has {wanted:016x}); verify with the nodes' configuration"
+        "partition {partition} was written with other settings of [input], [window], [output], [[alarm]] or [devices] \
+         (hash {found:016x}, this configuration has {wanted:016x}); verify with the nodes' configuration and version"
     )]
     OtherSettings { partition: PartitionId, found: u64, wanted: u64 },
     #[error("changelog of partition {partition} at offset {offset}: {source}")]

@@ -66,7 +66,7 @@ fn a_partition_without_a_working_active_is_an_outage() {
 #[test]
 fn other_problems_degrade_the_cluster() {
     let standby = "no promotable standby for 1";
-    let other_settings = "[input], [window] or [output] in the configuration of hotspare-0 differ from the cluster's";
+    let other_settings = "[input], [window], [output], [[alarm]] or [devices] in the configuration of hotspare-0 differ from the cluster's";
     let cases: [(Change, &str); 13] = [
         (|s| s.view.nodes[0].report.as_mut().unwrap().settings_differ = true, other_settings),
         (split, "2 devices on more than one partition, so their windows are split, such as \"b\" on 0, 3"),

@@ -362,7 +362,10 @@ fn other_settings(view: &View, findings: &mut Vec<Finding>) {
             "differ from the cluster's, which stay in effect: hotspare config diff shows them, hotspare config apply \
              applies them"
         };
-        let text = format!("[input], [window] or [output] in the configuration of {} {advice}", slots.join(", "));
+        let text = format!(
+            "[input], [window], [output], [[alarm]] or [devices] in the configuration of {} {advice}",
+            slots.join(", ")
+        );
         findings.push(Finding::new(Problem::ConfigMismatch, text));
     }
 }

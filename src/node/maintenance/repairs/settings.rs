@@ -77,8 +77,8 @@ impl ClusterSettings {
     pub fn outdated(self) -> Result<Vec<Arc<Settings>>, MaintenanceError> {
         if self.partitions.contains_key(&Comparison::Unrecorded) {
             return refuse(
-                "input.topic differs, or an older version wrote the last commit without its settings. Repair: keep the topic, \
-                 or upgrade all nodes first",
+                "input.topic differs, or this program cannot read the settings of the last commit. Repair: keep the topic, \
+                 or upgrade all nodes and this program to the same version",
             );
         }
         if self.partitions.keys().all(|comparison| *comparison == Comparison::NoCommit) {

@@ -90,7 +90,10 @@ impl RefusalReason {
     #[must_use]
     pub fn other_settings(found: u64, wanted: u64) -> Self {
         let problem = format!("its settings hash is {found:016x}, but this node has {wanted:016x}");
-        Self { label: "semantics", text: format!("{problem}: [input], [window] or [output] has changed") }
+        Self {
+            label: "semantics",
+            text: format!("{problem}: [input], [window], [output], [[alarm]] or [devices] has changed"),
+        }
     }
 
     /// The file is corrupt, as opposed to valid but unusable here.

@@ -22,8 +22,9 @@ pub enum FollowError {
     )]
     Diverged { commit: u64, active: u128, here: u128, is_sound: bool },
     #[error(
-        "the changelog was written with other [input], [window] or [output] settings (semantics hash {found:016x}, here \
-         {here:016x}), and does not say which: configure the original settings on this node, or start a cluster with a new name"
+        "the changelog was written with other settings of [input], [window], [output], [[alarm]] or [devices] \
+         (semantics hash {found:016x}, here {here:016x}), and does not say which: configure the original settings on this node, \
+         or start a cluster with a new name"
     )]
     UnknownSettings { found: u64, here: u64 },
     #[error("rebuilding with the settings of the changelog")]

@@ -47,7 +47,8 @@ fn a_foreign_checkpoint_is_refused_and_the_next_is_used() {
     check(|it| it.changelog_topic_id = "topic-b".into(), "topic_id", text);
     let text = "it belongs to partition 4, not to partition 3: the file was moved between folders";
     check(|it| it.partition = PartitionId(4), "partition", text);
-    let text = "its settings hash is 00000000000000ab, but this node has feedbeefdeadcafe: [input], [window] or [output] has changed";
+    let text = "its settings hash is 00000000000000ab, but this node has feedbeefdeadcafe: \
+        [input], [window], [output], [[alarm]] or [devices] has changed";
     check(|it| it.semantics_hash = 0xab, "semantics", text);
     let text = "it is 1d01h old, the changelog keeps tombstones for 1d00h (delete.retention.ms): the checkpoint may have missed deletions";
     check(|it| it.created_at_ms = expect().now_ms - 90_060_001, "age", text);
