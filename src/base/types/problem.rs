@@ -47,7 +47,7 @@ problems! {
     NoActive: Outage, "hotsparenoactive";
     NoPartitions: Outage, "hotsparenoactive";
     Promoting: Outage, "hotsparenoactive";
-    PartitionStalled: Outage, "hotsparenoactive";
+    PartitionStalled: Outage, "hotsparepartitionstalled";
     Reseeding: Outage, "the-changelog-lost-records-or-was-deleted";
     SchemaRegistryUnavailable: Outage, "the-schema-registry-is-unavailable";
     DeviceTableUnavailable: Outage, "the-device-table-is-unavailable";
