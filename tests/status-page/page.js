@@ -349,6 +349,24 @@ const scenarios = [
     },
   ],
   [
+    "the next failover warns with the figure that misses its objective",
+    async () => {
+      for (const [killed, silent, expected] of [
+        [40, 900, /900 ms.*if a node falls silent; wanted: at most 600 ms/s],
+        [300, 500, /300 ms.*after a kill; wanted: at most 250 ms/s],
+      ]) {
+        const page = await open();
+        const status = await (await page.request.get(address(0, "v1/status"))).json();
+        Object.assign(status.settings, { objective_ms: 250, objective_silent_ms: 600 });
+        Object.assign(status.predicted_ms, { killed, silent });
+        await serve(page, status);
+        await page.goto(address(0));
+        assert.match(await page.locator("#tiles .bad", { hasText: "Next failover" }).innerText(), expected);
+        await close(page);
+      }
+    },
+  ],
+  [
     "the list of alarms says that alarms are held",
     async () => {
       const page = await open();

@@ -193,19 +193,13 @@ function tile(label, value, note, bad = false) {
 export function tiles(state) {
   const { status } = state;
   if (!status) return [];
-  const { tolerance, partitions, predicted_ms: predicted, settings } = status;
+  const { tolerance, partitions } = status;
   const isLagKnown =
     status.outdated_partitions.length === 0 || partitions.some((partition) => partition.input_lag_records);
   const waiting = partitions.reduce(
     (a, b) => ((b.input_lag_records ?? 0) > (a?.input_lag_records ?? 0) ? b : a),
     partitions[0],
   );
-  const { killed, silent } = (status.has_quorum ? predicted : null) ?? { killed: null, silent: null };
-  const slow =
-    killed === null || silent === null || killed > settings.objective_ms || silent > settings.objective_silent_ms;
-  const measured = predicted?.measured_failovers;
-  const source = measured ? `from ${counted(measured, "measured failover")}` : "from built-in times";
-  const objectives = `at most ${took(settings.objective_ms)}, silent ${took(settings.objective_silent_ms)}`;
   return [
     tile(
       "Survives",
@@ -218,18 +212,7 @@ export function tiles(state) {
       !tolerance,
     ),
     standbysTile(status),
-    tile(
-      "Next failover",
-      killed === null ? "not possible" : took(killed),
-      killed === null
-        ? predicted && status.has_quorum
-          ? "no standby could take over"
-          : "until the problem above is solved"
-        : slow
-          ? `${source}; wanted: ${objectives}`
-          : `${source}; ${took(silent)} if a node falls silent`,
-      slow,
-    ),
+    failoverTile(status),
     outageTile(status, now(state)),
     tile(
       "Input waiting",
@@ -238,6 +221,26 @@ export function tiles(state) {
       status.outdated_partitions.length > 0 || inputDelay(status) !== "",
     ),
   ];
+}
+
+/**
+ * A warning shows the prediction that misses its objective.
+ * @param {Status} status
+ */
+function failoverTile({ predicted_ms: predicted, settings, has_quorum: hasQuorum }) {
+  const label = "Next failover";
+  if (!predicted || !hasQuorum) return tile(label, "not possible", "until the problem above is solved", true);
+  const { killed, silent, measured_failovers: measured } = predicted;
+  if (killed === null) return tile(label, "not possible", "no standby could take over", true);
+  const source = measured ? `from ${counted(measured, "measured failover")}` : "from built-in times";
+  if (killed > settings.objective_ms) {
+    return tile(label, took(killed), `after a kill; wanted: at most ${took(settings.objective_ms)}; ${source}`, true);
+  }
+  if (silent === null || silent > settings.objective_silent_ms) {
+    const wanted = took(settings.objective_silent_ms);
+    return tile(label, took(silent), `if a node falls silent; wanted: at most ${wanted}; ${source}`, true);
+  }
+  return tile(label, took(killed), `${source}; ${took(silent)} if a node falls silent`);
 }
 
 /** @param {Status} status */
