@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
   annotations:
     hotspare/plaintext-peers: Port 7400 accepts unencrypted, unauthenticated peers. See
       docs/operate/kubernetes.md#tls-between-the-nodes
@@ -35,7 +35,7 @@ spec:
         app.kubernetes.io/instance: hotspare
         app.kubernetes.io/name: hotspare
         app.kubernetes.io/part-of: hotspare
-        app.kubernetes.io/version: 0.5.0
+        app.kubernetes.io/version: 0.6.0
     spec:
       # SIGTERM hands over, lingers and exits; there is no preStop.
       terminationGracePeriodSeconds: 45
@@ -68,7 +68,7 @@ spec:
               app.kubernetes.io/name: hotspare
       containers:
         - name: hotspare
-          image: "hotspare:0.5.0"
+          image: "hotspare:0.6.0"
           imagePullPolicy: IfNotPresent
           args: ["node", "--config", "/etc/hotspare/config/hotspare.toml"]
           env:
@@ -157,7 +157,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -179,7 +179,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   type: ClusterIP
   selector:
@@ -199,7 +199,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: IfHealthyBudget
@@ -217,7 +217,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
 spec:
   podSelector:
     matchLabels:
