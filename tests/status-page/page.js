@@ -351,9 +351,9 @@ const scenarios = [
   [
     "the next failover warns with the figure that misses its objective",
     async () => {
-      for (const [killed, silent, expected] of [
-        [40, 900, /900 ms.*if a node falls silent; wanted: at most 600 ms/s],
-        [300, 500, /300 ms.*after a kill; wanted: at most 250 ms/s],
+      for (const { killed, silent, expected } of [
+        { killed: 40, silent: 900, expected: /900 ms.*if a node falls silent; wanted: at most 600 ms/s },
+        { killed: 300, silent: 500, expected: /300 ms.*after a kill; wanted: at most 250 ms/s },
       ]) {
         const page = await open();
         const status = await (await page.request.get(address(0, "v1/status"))).json();
