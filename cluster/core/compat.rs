@@ -46,19 +46,30 @@ pub fn level_at_handshake(reported: u32) -> u32 {
     if reported == 0 { HANDSHAKE_LEVEL_SINCE - 1 } else { reported }
 }
 
-/// Versions 0.1 and 0.2 refuse peers that are two minor versions ahead, and can be part of a cluster below this format level.
-const REAL_VERSION_SINCE: u32 = 6;
-const ACCEPTED_BY_ALL: &str = "0.2.0+";
+/// The first releases refuse peers that are too many minor versions ahead, and read only the beginning of a version.
+struct Disguise {
+    /// From this format level on, no such peer can be part of the cluster.
+    until_level: u32,
+    refused_from_minor: u64,
+    prefix: &'static str,
+}
 
-/// The version to send to peers. While one of them may have version 0.1 or 0.2, 0.4.0 is sent as `0.2.0+0.4.0`.
+/// For 0.1 and 0.2, and for 0.3, which removes the first prefix.
+const DISGUISES: [Disguise; 2] = [
+    Disguise { until_level: 6, refused_from_minor: 3, prefix: "0.2.0+" },
+    Disguise { until_level: 7, refused_from_minor: 6, prefix: "0.5.0+" },
+];
+
+/// The version to send to peers. While one of them may have version 0.3, 0.6.0 is sent as `0.5.0+0.6.0`.
 pub fn announced_version(version: &str, cluster_level: u32) -> String {
-    let may_be_refused = cluster_level < REAL_VERSION_SINCE && matches!(major_and_minor(version), Some((0, 3..)));
-    format!("{}{version}", if may_be_refused { ACCEPTED_BY_ALL } else { "" })
+    let Some((0, minor)) = major_and_minor(version) else { return version.to_owned() };
+    let needed = DISGUISES.iter().filter(|it| cluster_level < it.until_level && minor >= it.refused_from_minor);
+    needed.map(|disguise| disguise.prefix).chain([version]).collect()
 }
 
 /// Undoes [`announced_version`].
 pub fn real_version(announced: &str) -> &str {
-    announced.strip_prefix(ACCEPTED_BY_ALL).unwrap_or(announced)
+    DISGUISES.iter().fold(announced, |version, disguise| version.strip_prefix(disguise.prefix).unwrap_or(version))
 }
 
 /// Whether `version` is a major version behind `other`. Within a major version, the format level alone decides which programs
@@ -89,5 +100,8 @@ mod tests {
     fn the_real_version_is_announced_once_no_peer_can_refuse_it() {
         assert_eq!([5, 6].map(|level| announced_version("0.4.0", level)), ["0.2.0+0.4.0", "0.4.0"]);
         assert_eq!(real_version("0.2.0+0.4.0"), "0.4.0");
+        let announced = [5, 6, 7].map(|level| announced_version("0.6.0", level));
+        assert_eq!(announced, ["0.2.0+0.5.0+0.6.0", "0.5.0+0.6.0", "0.6.0"]);
+        assert!(announced.iter().all(|version| real_version(version) == "0.6.0"));
     }
 }
