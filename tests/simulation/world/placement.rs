@@ -35,6 +35,8 @@ struct Watch {
     warm: BTreeSet<(PartitionId, HostId)>,
     /// The nodes that have recently been too full.
     full: BTreeSet<HostId>,
+    /// The replicas at the last check.
+    seen: BTreeMap<HostId, Replicas>,
     /// The time of the last fault or new assignment.
     changed_at: Duration,
 }
@@ -74,6 +76,7 @@ impl World {
             away: BTreeSet::new(),
             warm: BTreeSet::new(),
             full: BTreeSet::new(),
+            seen: BTreeMap::new(),
             changed_at: Duration::ZERO,
         };
         if let Err(error) = self.stay_away(&mut watch) {
@@ -240,7 +243,10 @@ impl World {
             watch.full.clear();
         }
         for (host, replicas) in &nodes {
-            if watch.is_full(replicas) {
+            // A state can grow, and cost the node a standby, between two checks.
+            let mut before_drops = watch.seen.insert(*host, replicas.clone()).unwrap_or_default();
+            before_drops.extend(replicas.clone());
+            if watch.is_full(&before_drops) {
                 watch.full.insert(*host);
             }
             let caught_up = replicas.iter().filter(|(_, replica)| matches!(replica.role, Role::Active | Role::Standby));

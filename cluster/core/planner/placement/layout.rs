@@ -161,8 +161,8 @@ impl<'a> Layout<'a> {
         }
     }
 
-    pub(super) fn largest_bytes(&self, node: NodeId) -> u64 {
-        self.nodes[&node].largest_bytes()
+    pub(super) fn holds(&self, partition: PartitionId, node: NodeId) -> bool {
+        self.partitions.get(&partition).is_some_and(|holders| holders.contains(node))
     }
 
     /// Whether a further replica fits on a node. A replica of unknown size always does.

@@ -90,7 +90,12 @@ impl Wanted<'_> {
         let Some((report, limit)) = survey.report(node).zip(hosts[&node].capacity.and_then(|it| it.memory)) else {
             return;
         };
-        if limit.excess_bytes(self.layout.largest_bytes(node)) == 0 {
+        // The node copies its own replicas, and a standby is smaller than its active.
+        let largest_bytes = |layout: &Layout<'_>| {
+            let held = report.replicas.iter().filter(|replica| layout.holds(replica.partition, node));
+            held.map(|replica| replica.bytes).max().unwrap_or(0)
+        };
+        if limit.excess_bytes(largest_bytes(&self.layout)) == 0 {
             return;
         }
         let mut freed_bytes = 0;
@@ -108,7 +113,7 @@ impl Wanted<'_> {
         }
         standbys.sort_unstable();
         loop {
-            let excess_bytes = limit.excess_bytes(self.layout.largest_bytes(node)).saturating_sub(freed_bytes);
+            let excess_bytes = limit.excess_bytes(largest_bytes(&self.layout)).saturating_sub(freed_bytes);
             let standby_bytes = standbys.iter().map(|(_, _, bytes, _)| bytes).sum();
             if excess_bytes == 0 || !limit.is_worth_freeing(standby_bytes, excess_bytes) {
                 return;

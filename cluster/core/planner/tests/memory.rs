@@ -144,6 +144,16 @@ fn a_partition_that_has_lost_its_standby_for_a_checkpoint_still_gets_a_successor
 }
 
 #[test]
+fn the_copy_of_a_standby_counts_with_its_own_size() {
+    let mut site = nearly_full();
+    let active = site.world.active(0);
+    site.world.replica(active, 0).bytes = 400 * MIB;
+    site.set_limit(active, 2_000);
+    site.round();
+    assert_eq!(unprotected(&site), []);
+}
+
+#[test]
 fn a_state_that_swings_loses_a_standby_once() {
     let mut site = nearly_full();
     site.grow_to(125);
