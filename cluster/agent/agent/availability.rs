@@ -8,7 +8,7 @@ use hotspare_cluster_core::compat::DOWNTIME_REPORTS_SINCE;
 use hotspare_cluster_core::detector::{Moment, ms, ms_between};
 use hotspare_cluster_core::downtime::ongoing::{downtime_ms, is_silent};
 use hotspare_cluster_core::downtime::tracker::{Sample, Stalls, Tracker};
-use hotspare_cluster_core::health::working_node;
+use hotspare_cluster_core::health::{active_wait, working_node};
 use hotspare_cluster_core::history::{StandstillCause, Statistics};
 use hotspare_cluster_core::kafka_outage::KafkaOutage;
 use hotspare_cluster_core::quorum::has_quorum;
@@ -59,6 +59,7 @@ fn sample(view: &View, partition: &PartitionView) -> Sample {
         is_own: node.is_some_and(|node| node.node_id == view.node_id),
         is_silent: node.is_none_or(is_silent),
         downtime_ms: downtime_ms(view, partition),
+        waits_on: active_wait(view, partition).map(|wait| wait.on),
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hotspare_types::{Epoch, PartitionId, Wait};
+use hotspare_types::{Epoch, PartitionId, Wait, WaitingOn};
 
 use crate::detector::{Moment, ms};
 
@@ -17,6 +17,8 @@ const REPORT_EVERY: Duration = Duration::from_secs(2);
 const FIRST_REPORT_AFTER: Duration = Duration::from_secs(4);
 /// Samples that are further apart say nothing about the time between them.
 const SAMPLE_GAP_MAX: Duration = Duration::from_secs(1);
+/// A commit that begins this soon after a late fetch carries its input.
+const COMMIT_FOLLOWS_WITHIN: Duration = Duration::from_millis(500);
 
 /// What this node knows about a partition now.
 #[derive(Clone, Copy)]
@@ -29,6 +31,7 @@ pub struct Sample {
     pub is_silent: bool,
     /// If the partition is not working, a lower bound of the duration.
     pub downtime_ms: Option<u64>,
+    pub waits_on: Option<WaitingOn>,
 }
 
 /// Partitions that stood still until the same moment, each with its epoch and the duration in milliseconds.
@@ -48,6 +51,8 @@ struct Stall {
 #[derive(Default)]
 pub struct Tracker {
     stalls: BTreeMap<PartitionId, Stall>,
+    /// The waits for input that were too short to be reported. The commit of that input may wait too.
+    late_fetches: BTreeMap<PartitionId, Stall>,
     last_samples: BTreeMap<PartitionId, Sample>,
     sampled_at: Moment,
     has_led: bool,
@@ -88,6 +93,12 @@ impl Tracker {
 
     /// Accounts for what has happened between two samples of a partition.
     fn bridge(&mut self, last: Sample, sample: Sample, round: &Round, reports: &mut Reports) {
+        if last.waits_on == Some(WaitingOn::Input)
+            && let Some(&stall) = self.stalls.get(&sample.partition)
+            && stall.seen_at - stall.since < OUTAGE_MIN
+        {
+            self.late_fetches.insert(sample.partition, stall);
+        }
         if last.is_own
             && let Some(since) = round.paused_since
         {
@@ -107,7 +118,13 @@ impl Tracker {
         match sample.downtime_ms {
             Some(_) if sample.is_silent && !round.leads => {}
             Some(for_ms) => {
-                let since = round.now.saturating_sub(Duration::from_millis(for_ms));
+                let mut since = round.now.saturating_sub(Duration::from_millis(for_ms));
+                if let Some(fetch) = self.late_fetches.remove(&sample.partition)
+                    && matches!(sample.waits_on, Some(WaitingOn::Commit | WaitingOn::Refused))
+                    && since <= fetch.seen_at + COMMIT_FOLLOWS_WITHIN
+                {
+                    since = since.min(fetch.since);
+                }
                 let stall = self.extend(sample.partition, since, round.now);
                 if round.leads && round.now - self.reported_at >= REPORT_EVERY {
                     reports.add_ongoing(stall, sample);
@@ -171,8 +188,14 @@ impl Reports {
 mod tests {
     use super::*;
 
-    const WORKING: Sample =
-        Sample { partition: PartitionId(0), epoch: Epoch(2), is_own: false, is_silent: false, downtime_ms: None };
+    const WORKING: Sample = Sample {
+        partition: PartitionId(0),
+        epoch: Epoch(2),
+        is_own: false,
+        is_silent: false,
+        downtime_ms: None,
+        waits_on: None,
+    };
 
     /// Samples every 250 ms for 20 s, except in a pause. Returns the end, the duration and the state of each report.
     fn reports(leads: bool, pause: std::ops::Range<u64>, sample: impl Fn(u64) -> Sample) -> Vec<(u64, u64, bool)> {
@@ -192,6 +215,23 @@ mod tests {
         assert_eq!(reports(true, 0..0, stalled(WORKING, 1_000..=3_500)), [(3_500, 2_500, true)]);
         let long = reports(true, 0..0, stalled(WORKING, 1_000..=7_500));
         assert_eq!(long, [(5_000, 4_000, false), (7_000, 6_000, false), (7_500, 6_500, true)]);
+    }
+
+    #[test]
+    fn a_late_fetch_and_the_slow_commit_of_its_input_are_one_standstill() {
+        let waits = |first_on, second_since_ms: u64| {
+            let first = stalled(Sample { waits_on: Some(first_on), ..WORKING }, 1_000..=2_750);
+            let second = stalled(Sample { waits_on: Some(WaitingOn::Commit), ..WORKING }, second_since_ms..=4_500);
+            // A wait shows only once it is longer than usual.
+            reports(true, 0..0, |now_ms| match now_ms {
+                ..=2_750 => first(now_ms),
+                _ if now_ms < second_since_ms + 500 => WORKING,
+                _ => second(now_ms),
+            })
+        };
+        assert_eq!(waits(WaitingOn::Input, 3_000), [(4_500, 3_500, true)]);
+        assert_eq!(waits(WaitingOn::Input, 3_500), []);
+        assert_eq!(waits(WaitingOn::Commit, 3_000), []);
     }
 
     #[test]
