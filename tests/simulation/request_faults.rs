@@ -67,6 +67,9 @@ impl RequestFault {
                 Request::InitProducerId | Request::AddPartitionsToTxn | Request::EndTxn,
                 Code::ConcurrentTransactions | Code::CoordinatorLoadInProgress | Code::CoordinatorNotAvailable,
             ) if is_for_one_node => Some("only the coordinator sends it, and all nodes use the same transactional id"),
+            (Request::ListOffsets, Code::OffsetNotAvailable) if is_for_one_node => {
+                Some("only the leader sends it, and its high watermark is the same for every client")
+            }
             (Request::Produce, Code::MessageTooLarge | Code::RecordListTooLarge) if is_for_one_node => {
                 Some("the limit belongs to the topic, and a successor would write the same record")
             }

@@ -171,6 +171,8 @@ impl RequestError {
                     | ResponseError::NotEnoughReplicasAfterAppend
                     | ResponseError::RequestTimedOut
             ),
+            // A new leader's high watermark has not reached its epoch, which lasts while it has too few replicas.
+            "ListOffsets" => *error == ResponseError::OffsetNotAvailable,
             // `CoordinatorNotAvailable` means that the transaction log has too few replicas.
             "InitProducerId" | "AddPartitionsToTxn" | "EndTxn" => matches!(
                 error,

@@ -144,6 +144,7 @@ mod tests {
     fn only_a_listed_error_of_the_right_request_is_shared() {
         assert_eq!(unshared_after(&[("Produce", ResponseError::RequestTimedOut)]), None);
         assert_eq!(unshared_after(&[("ListOffsets", ResponseError::RequestTimedOut)]), Some(7));
+        assert_eq!(unshared_after(&[("ListOffsets", ResponseError::OffsetNotAvailable)]), None);
         assert_eq!(unshared_after(&[("Produce", ResponseError::Unknown(999))]), Some(999));
     }
 
