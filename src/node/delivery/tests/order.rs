@@ -88,12 +88,14 @@ fn a_refused_event_does_not_use_up_a_rate_limit() {
 }
 
 #[test]
-fn an_event_that_was_passed_holds_nothing_up_if_it_fails_in_another_way() {
+fn an_outage_keeps_the_order_of_the_events_behind_a_refused_one() {
     let mut world = refuse_ends(1);
     world.run(30);
-    world.status = Box::new(|event| if event["id"] == "0" { 503 } else { 200 });
-    world.toggle("warm", "f0");
-    assert_eq!(world.run(10), ["f0 cleared"]);
+    world.status = Box::new(|_| 503);
+    let events: Vec<_> = (0..6).map(|_| world.toggle("warm", "f0")).collect();
+    world.run(20);
+    world.status = Box::new(|event| if event["id"] == "0" { 422 } else { 200 });
+    assert_eq!(world.run(20), events);
 }
 
 #[test]

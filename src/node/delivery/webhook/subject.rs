@@ -47,8 +47,8 @@ pub(super) struct Subject {
     ahead: Option<Entry>,
     /// The last older event that the webhook has accepted since then.
     late: Option<Entry>,
-    /// The webhook was unavailable for an event that followed the oldest. That one may have used up a rate limit.
-    was_unavailable: bool,
+    /// A later event for which the webhook was unavailable. The oldest may have used up a rate limit.
+    unanswered: Option<Offset>,
     /// The current pass has begun without the oldest event.
     skips_oldest: bool,
 }
@@ -63,7 +63,7 @@ impl Subject {
             refused_since: None,
             ahead: None,
             late: None,
-            was_unavailable: false,
+            unanswered: None,
             skips_oldest: false,
         }
     }
@@ -111,10 +111,10 @@ impl Subject {
     }
 
     pub(super) fn begin_pass(&mut self) {
-        self.skips_oldest = std::mem::take(&mut self.was_unavailable) && !self.skips_oldest;
-        match self.next_to_pass() {
-            Some(entry) if self.skips_oldest => self.offer = Some(entry.offset),
-            _ => self.offer_oldest(),
+        self.offer = self.unanswered.take().filter(|offset| !self.skips_oldest && self.find(*offset).is_ok());
+        self.skips_oldest = self.offer.is_some();
+        if !self.skips_oldest {
+            self.offer_oldest();
         }
     }
 
@@ -172,17 +172,15 @@ impl Subject {
             // Without a response, the event may have arrived.
             if !failure.is_refusal() {
                 self.note_ahead(record);
-                self.was_unavailable = true;
+                self.unanswered = Some(record.offset);
             }
             return false;
         }
         self.committed_at = record.committed_at;
-        // An event that was passed once holds nothing up, however it fails later.
-        let was_passed = self.refused_since.is_some() && self.ahead.is_some();
-        if !(failure.is_refusal() || was_passed) || now - *self.refused_since.get_or_insert(now) < ORDER_KEPT_FOR {
+        if !failure.is_refusal() || now - *self.refused_since.get_or_insert(now) < ORDER_KEPT_FOR {
             return false;
         }
-        if failure.is_refusal() && now - record.committed_at >= AGE_MAX && self.has_ended(record) {
+        if now - record.committed_at >= AGE_MAX && self.has_ended(record) {
             self.give_up(record.offset);
             return true;
         }
