@@ -57,7 +57,7 @@ impl Limit {
     /// What is left for the copy of a checkpoint.
     #[must_use]
     pub fn free_bytes(self) -> Option<u64> {
-        Some(self.max_bytes.saturating_sub(self.used_bytes?))
+        Some((self.max_bytes / 100 * FULL_PERCENT).saturating_sub(self.used_bytes?))
     }
 
     /// Standbys that neither cover the excess nor would make a difference are worth more than their memory.

@@ -183,6 +183,13 @@ impl Sizes {
         LimitUsage { used: memory.used + further_bytes, ..memory }.percent() >= WARNING_PERCENT
     }
 
+    /// The memory for the copy of a checkpoint, if it is limited.
+    pub(crate) fn free_bytes(&self, capacity: Capacity) -> Option<u64> {
+        let free_bytes = capacity.memory?.free_bytes()?;
+        // A replica that is being restored has yet to report its size.
+        Some(if self.is_restoring && self.is_memory_tight() { 0 } else { free_bytes })
+    }
+
     pub(crate) fn capacity(&self, config: &Config, pressure: &mut Pressure, now: Instant) -> Capacity {
         let max_bytes = config.node.state_bytes_max.get();
         let overhead_bytes = self.state_bytes.saturating_sub(self.stored_bytes);

@@ -157,7 +157,7 @@ impl Replicas for Reporter {
         sizes.publish_to_sampler();
         self.statuses.set_memory_tight(sizes.is_memory_tight());
         let capacity = sizes.capacity(&self.config, &mut self.pressure.lock(), now);
-        self.statuses.set_free_bytes(capacity.memory.and_then(|limit| limit.free_bytes()));
+        self.statuses.set_free_bytes(sizes.free_bytes(capacity));
         let machine = &self.config.node.machine;
         let loaded = self.health.config();
         let configured_hash = loaded.settings_hash;

@@ -151,8 +151,10 @@ impl<M: StateMachine> Checkpointer<M> {
         let workers = &self.context.scheduler.workers;
         let mut snapshot = Snapshot::default();
         let mut entries = 0_u64;
+        // The copy has each key in full, so it can be larger than the state.
+        let free_bytes = self.status.node.free_bytes().unwrap_or(u64::MAX);
         let copy = |key: &[u8], value: &[u8]| {
-            if entries.is_multiple_of(ENTRIES_PER_CHECK) && gives_way() {
+            if entries.is_multiple_of(ENTRIES_PER_CHECK) && (gives_way() || snapshot.bytes() > free_bytes) {
                 return ControlFlow::Break(());
             }
             entries += 1;
@@ -163,6 +165,9 @@ impl<M: StateMachine> Checkpointer<M> {
         self.status.update(|status| status.snapshot_bytes = status.stored_bytes);
         if workers.block_in_place(|| replica.state().try_for_each_entry(copy)).is_break() {
             self.status.update(|status| status.snapshot_bytes = 0);
+            if snapshot.bytes() > free_bytes {
+                self.postponed_until = Some(Instant::now() + self.context.checkpoints.interval);
+            }
             // Freeing a large copy takes a while too.
             self.freeing = Some(workers.spawn(async move { drop((snapshot, turn)) }));
             return None;
@@ -261,6 +266,16 @@ mod tests {
             checkpoints.context.statuses.set_free_bytes(free_bytes);
             assert_eq!(checkpoints.is_due(&replica(8 * ENTRIES)), is_due);
         }
+    }
+
+    #[test]
+    fn a_copy_that_outgrows_the_free_memory_is_abandoned() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut checkpoints = checkpointer(&folder);
+        checkpoints.context.statuses.set_free_bytes(Some(1_000));
+        let replica = replica(8 * ENTRIES);
+        checkpoints.take_if_due(&replica, || false);
+        assert!(checkpoints.freeing.is_some() && checkpoints.writing.is_none() && !checkpoints.is_due(&replica));
     }
 
     #[test]
