@@ -261,7 +261,9 @@ impl Follower {
         catalog.seals.push(Arc::clone(&version.seal));
         catalog.versions.push(version);
         let oldest_in_force = request.in_force.iter().flatten().copied().min().unwrap_or(0);
-        if let Err(error) = self.topic.delete_old(&*self.log, wall_clock_ms(), oldest_in_force) {
+        // Either clock may be ahead.
+        let now_ms = wall_clock_ms().min(self.topic.written_ms);
+        if let Err(error) = self.topic.delete_old(&*self.log, now_ms, oldest_in_force) {
             tracing::warn!(%error, "old versions of the device table stay until its next change");
         }
         Ok(true)

@@ -35,6 +35,14 @@ impl Key {
     }
 }
 
+#[derive(Debug)]
+struct SealRecord {
+    key: Key,
+    seal: Arc<Seal>,
+    /// By the broker's clock, because the time in the seal is that of a node.
+    written_ms: i64,
+}
+
 /// What the topic holds, without the rows.
 #[derive(Debug, Default)]
 pub struct TableTopic {
@@ -42,8 +50,10 @@ pub struct TableTopic {
     next: Offset,
     last: Option<(Offset, Key)>,
     /// By version, in the order of the topic.
-    seals: BTreeMap<u64, Vec<(Key, Arc<Seal>)>>,
+    seals: BTreeMap<u64, Vec<SealRecord>>,
     chunks: BTreeMap<(LayerId, usize), Offset>,
+    /// The highest timestamp of a record.
+    pub(crate) written_ms: i64,
 }
 
 impl TableTopic {
@@ -88,18 +98,20 @@ impl TableTopic {
 
     fn note(&mut self, key: Key, record: &Record<'_>) {
         self.last = Some((record.offset, key));
+        self.written_ms = self.written_ms.max(record.timestamp_ms);
         match (key, record.value) {
             (Key::Chunk(layer, index), Some(_)) => _ = self.chunks.insert((layer, index), record.offset),
             (Key::Chunk(layer, index), None) => _ = self.chunks.remove(&(layer, index)),
             (Key::Seal(version, _), Some(value)) => match serde_json::from_slice::<Seal>(value) {
                 Ok(seal) if seal.version() == version => {
-                    self.seals.entry(version).or_default().push((key, Arc::new(seal)))
+                    let record = SealRecord { key, seal: Arc::new(seal), written_ms: self.written_ms };
+                    self.seals.entry(version).or_default().push(record);
                 }
                 _ => tracing::warn!(offset = %record.offset, "ignoring an unreadable seal in the device topic"),
             },
             (Key::Seal(version, _), None) => {
                 let mut seals = self.seals.remove(&version).unwrap_or_default();
-                seals.retain(|(known, _)| *known != key);
+                seals.retain(|known| known.key != key);
                 if !seals.is_empty() {
                     self.seals.insert(version, seals);
                 }
@@ -109,11 +121,11 @@ impl TableTopic {
 
     /// The seals that count, oldest first.
     pub(crate) fn seals(&self) -> impl DoubleEndedIterator<Item = &Arc<Seal>> {
-        self.seals.values().filter_map(|seals| Some(&seals.first()?.1))
+        self.seals.values().filter_map(|seals| Some(&seals.first()?.seal))
     }
 
     pub(crate) fn seal(&self, version: u64) -> Option<&Arc<Seal>> {
-        Some(&self.seals.get(&version)?.first()?.1)
+        Some(&self.seals.get(&version)?.first()?.seal)
     }
 
     /// 0 without a seal.

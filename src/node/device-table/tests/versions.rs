@@ -145,3 +145,16 @@ fn old_rows_are_deleted_unless_a_partition_still_uses_them() {
         assert_eq!([1, 2, 3].map(|version| plant.rows(Some(version)).is_some()), kept);
     }
 }
+
+#[test]
+fn a_node_whose_clock_is_behind_does_not_age_the_version_that_it_replaces() {
+    let plant = Plant::new();
+    apply(&mut plant.node("a"), "x,1");
+    let now_ms = wall_clock_ms() + 30 * DAY_MS;
+    plant.kafka.lock().advance_to(now_ms);
+    apply(&mut plant.node("a"), "x,2");
+    for (days, is_kept) in [(7, true), (9, false)] {
+        TableTopic::open(&*plant.log).unwrap().delete_old(&*plant.log, now_ms + days * DAY_MS, 2).unwrap();
+        assert_eq!(plant.rows(Some(1)).is_some(), is_kept);
+    }
+}

@@ -8,7 +8,7 @@ use hotspare_windows::devices::TableId;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::{CHUNK_BYTES, Key, TableTopic};
+use super::{CHUNK_BYTES, Key, SealRecord, TableTopic};
 use crate::catalog::{Catalog, Version};
 use crate::seal::{LayerId, Seal};
 
@@ -91,15 +91,16 @@ impl TableTopic {
         let mut used = BTreeSet::<LayerId>::new();
         let mut old = Vec::new();
         let mut replaced_ms = now_ms;
-        for (age, seal) in self.seals().rev().enumerate() {
+        for (age, records) in self.seals.values().rev().enumerate() {
+            let Some(SealRecord { seal, written_ms, .. }) = records.first() else { continue };
             let is_recent = now_ms.saturating_sub(replaced_ms) < ROWS_KEPT_MS && age < VERSIONS_MAX;
             if is_recent || seal.version() >= oldest_in_force {
                 used.extend(&seal.layers);
             } else if age >= SEALS_KEPT {
                 // The first seal goes last, or a later one would take its place.
-                old.extend(self.seals[&seal.version()].iter().rev().map(|(key, _)| record(*key, None)));
+                old.extend(records.iter().rev().map(|it| record(it.key, None)));
             }
-            replaced_ms = seal.change.at.0;
+            replaced_ms = *written_ms;
         }
         let unused =
             self.chunks.keys().filter(|(layer, _)| layer.version <= self.newest_version() && !used.contains(layer));
