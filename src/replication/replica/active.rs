@@ -239,9 +239,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         stats.phases.first_output = millis(caught_up_at.elapsed());
         stats.readings_replayed = readings;
         stats.pause = predecessor.map(|it| it.stopped_at.elapsed());
-        // A replica that was restored after the last commit has only the commit's timestamp.
-        let by_timestamp = || self.clock.at_most_since(self.owned.replica.followed_input_ms?, Instant::now());
-        stats.since_commit = before_commit_at.map(|at| at.elapsed()).or_else(by_timestamp);
+        let commit_ms = self.owned.replica.followed_input_ms;
+        stats.since_commit = self.clock.commit_age_max(before_commit_at, commit_ms, Instant::now());
         self.tenure.report(TenureEvent::Started(stats));
         self.catch_up.promoted(Instant::now());
         self.report_catch_up();

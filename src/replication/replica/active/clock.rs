@@ -108,9 +108,20 @@ impl InputClock {
         self.broker.map(read).filter(|broker_ms| *broker_ms <= own_ms.saturating_add(AHEAD_MAX_MS)).unwrap_or(own_ms)
     }
 
-    /// An upper bound of the time since a changelog record got this timestamp. Only without `LogAppendTime` does it depend on the
-    /// nodes' wall clocks.
-    pub(super) fn at_most_since(&self, timestamp_ms: i64, now: Instant) -> Option<Duration> {
+    /// An upper bound of the age of a commit, from a time `before` it and its timestamp. That time is unknown after a restore, and
+    /// too early after a pause of this process. A timestamp from a node's wall clock counts only if nothing else is known.
+    pub(super) fn commit_age_max(
+        &self,
+        before: Option<Instant>,
+        timestamp_ms: Option<i64>,
+        now: Instant,
+    ) -> Option<Duration> {
+        let timestamp_ms = timestamp_ms.filter(|_| self.broker.is_some() || before.is_none());
+        let by_timestamp = timestamp_ms.and_then(|timestamp_ms| self.at_most_since(timestamp_ms, now));
+        before.map(|at| now - at).into_iter().chain(by_timestamp).min()
+    }
+
+    fn at_most_since(&self, timestamp_ms: i64, now: Instant) -> Option<Duration> {
         let now_ms = self.broker.map_or_else(hotspare_os::wall_clock_ms, |broker| broker.at(now));
         let since_ms = now_ms.saturating_sub(timestamp_ms);
         Some(Duration::from_millis(u64::try_from(since_ms).ok()? + BROKER_SKEW_MS))
@@ -208,6 +219,16 @@ mod tests {
         fn proven(&mut self, now: Now, next: i64) -> Option<i64> {
             self.clock.tick(CLOCK, Offset(next), now).map(|ms| (ms + REPLICATION_MS - BEGIN_MS) / 1000)
         }
+    }
+
+    #[test]
+    fn a_standby_that_was_paused_dates_the_last_commit_by_the_brokers_clock() {
+        let Active { begin, mut clock } = Active::new();
+        let now = begin + Duration::from_secs(5);
+        let age_max = |clock: &InputClock| clock.commit_age_max(Some(begin), Some(BEGIN_MS + 2_000), now);
+        assert_eq!(age_max(&clock), Some(Duration::from_millis(3_250)));
+        clock.committed(None);
+        assert_eq!(age_max(&clock), Some(Duration::from_secs(5)));
     }
 
     #[test]
