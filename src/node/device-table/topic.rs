@@ -39,7 +39,7 @@ impl Key {
 struct SealRecord {
     key: Key,
     seal: Arc<Seal>,
-    /// By the broker's clock, because the time in the seal is that of a node.
+    /// By the broker's clock. The time in the seal is that of a node.
     written_ms: i64,
 }
 

@@ -23,12 +23,16 @@ pub(super) struct Plant {
 
 impl Plant {
     pub(super) fn new() -> Self {
+        Self::with_broker_clock(wall_clock_ms())
+    }
+
+    fn with_broker_clock(now_ms: i64) -> Self {
         let kafka = Arc::new(Mutex::new(Kafka::default()));
         let config =
             TopicConfig { compact: true, log_append_time: true, segment_records_max: 1, ..TopicConfig::default() };
         kafka.lock().create_topic("devices", 1, config).unwrap();
         let options = ModelOptions::sample(Duration::from_secs(1), Duration::from_secs(1));
-        let log = ModelLog::new(Arc::clone(&kafka), Arc::new(SeededWorld::new(1, 0, wall_clock_ms())), options);
+        let log = ModelLog::new(Arc::clone(&kafka), Arc::new(SeededWorld::new(1, 0, now_ms)), options);
         Self { kafka, log: Arc::new(log), disks: TempDir::new().unwrap() }
     }
 
@@ -147,14 +151,15 @@ fn old_rows_are_deleted_unless_a_partition_still_uses_them() {
 }
 
 #[test]
-fn a_node_whose_clock_is_behind_does_not_age_the_version_that_it_replaces() {
-    let plant = Plant::new();
-    apply(&mut plant.node("a"), "x,1");
-    let now_ms = wall_clock_ms() + 30 * DAY_MS;
-    plant.kafka.lock().advance_to(now_ms);
-    apply(&mut plant.node("a"), "x,2");
-    for (days, is_kept) in [(7, true), (9, false)] {
-        TableTopic::open(&*plant.log).unwrap().delete_old(&*plant.log, now_ms + days * DAY_MS, 2).unwrap();
-        assert_eq!(plant.rows(Some(1)).is_some(), is_kept);
+fn a_clock_that_is_behind_does_not_age_a_replaced_version() {
+    for broker_ahead_ms in [-30 * DAY_MS, 30 * DAY_MS] {
+        let plant = Plant::with_broker_clock(wall_clock_ms() + broker_ahead_ms);
+        apply(&mut plant.node("a"), "x,1");
+        apply(&mut plant.node("a"), "x,2");
+        let now_ms = wall_clock_ms() + broker_ahead_ms.max(0);
+        for (days, is_kept) in [(7, true), (9, false)] {
+            TableTopic::open(&*plant.log).unwrap().delete_old(&*plant.log, now_ms + days * DAY_MS, 2).unwrap();
+            assert_eq!(plant.rows(Some(1)).is_some(), is_kept);
+        }
     }
 }

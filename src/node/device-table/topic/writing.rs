@@ -100,7 +100,8 @@ impl TableTopic {
                 // The first seal goes last, or a later one would take its place.
                 old.extend(records.iter().rev().map(|it| record(it.key, None)));
             }
-            replaced_ms = *written_ms;
+            // Either clock may have been behind.
+            replaced_ms = seal.change.at.0.max(*written_ms);
         }
         let unused =
             self.chunks.keys().filter(|(layer, _)| layer.version <= self.newest_version() && !used.contains(layer));
