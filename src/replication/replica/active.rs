@@ -217,7 +217,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let Promotion { mut stats, turn, caught_up_at, predecessor, restarted, .. } = promotion;
         let partition = self.tenure.partition;
         let epoch = self.tenure.epoch();
-        let before_commit_at = self.tenure.status.update(|status| status.before_commit_at);
+        let committed_between = self.tenure.status.update(|status| Some(status.before_commit_at?..status.consumed_at?));
         self.note_lost_commits().await?;
         self.find_real_time().await?;
         self.update_pace();
@@ -240,7 +240,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         stats.readings_replayed = readings;
         stats.pause = predecessor.map(|it| it.stopped_at.elapsed());
         let commit_ms = self.owned.replica.followed_input_ms;
-        stats.since_commit = self.clock.commit_age_max(before_commit_at, commit_ms, Instant::now());
+        stats.since_commit = self.clock.commit_age_max(committed_between, commit_ms, Instant::now());
         self.tenure.report(TenureEvent::Started(stats));
         self.catch_up.promoted(Instant::now());
         self.report_catch_up();

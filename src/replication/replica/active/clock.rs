@@ -1,5 +1,6 @@
 //! Decides how far an active may advance log time: only to a moment up to which it has provably consumed its input.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{BrokerTime, ObservedEnd};
@@ -108,19 +109,20 @@ impl InputClock {
         self.broker.map(read).filter(|broker_ms| *broker_ms <= own_ms.saturating_add(AHEAD_MAX_MS)).unwrap_or(own_ms)
     }
 
-    /// An upper bound of the age of a commit, from a time `before` it and its timestamp. That time is unknown after a restore, and
-    /// too early after a pause of this process. A timestamp from a node's wall clock counts only if nothing else is known.
+    /// An upper bound of the age of a commit, which this node's own clock puts into the time `between`. The timestamp narrows
+    /// that time down, which is long if the process was frozen, and unknown after a restore.
     pub(super) fn commit_age_max(
         &self,
-        before: Option<Instant>,
+        between: Option<Range<Instant>>,
         timestamp_ms: Option<i64>,
         now: Instant,
     ) -> Option<Duration> {
-        let timestamp_ms = timestamp_ms.filter(|_| self.broker.is_some() || before.is_none());
         let by_timestamp = timestamp_ms.and_then(|timestamp_ms| self.at_most_since(timestamp_ms, now));
-        before.map(|at| now - at).into_iter().chain(by_timestamp).min()
+        let Some(between) = between else { return by_timestamp };
+        Some(by_timestamp.unwrap_or(Duration::MAX).max(now - between.end).min(now - between.start))
     }
 
+    /// Only without `LogAppendTime` does the result depend on the nodes' wall clocks.
     fn at_most_since(&self, timestamp_ms: i64, now: Instant) -> Option<Duration> {
         let now_ms = self.broker.map_or_else(hotspare_os::wall_clock_ms, |broker| broker.at(now));
         let since_ms = now_ms.saturating_sub(timestamp_ms);
@@ -222,13 +224,14 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_that_was_paused_dates_the_last_commit_by_the_brokers_clock() {
-        let Active { begin, mut clock } = Active::new();
-        let now = begin + Duration::from_secs(5);
-        let age_max = |clock: &InputClock| clock.commit_age_max(Some(begin), Some(BEGIN_MS + 2_000), now);
-        assert_eq!(age_max(&clock), Some(Duration::from_millis(3_250)));
-        clock.committed(None);
-        assert_eq!(age_max(&clock), Some(Duration::from_secs(5)));
+    fn a_timestamp_dates_a_commit_only_within_the_time_in_which_the_standby_did_not_look() {
+        let Active { begin, clock } = Active::new();
+        let at = |ms| begin + Duration::from_millis(ms);
+        let age_ms = |between| clock.commit_age_max(between, Some(BEGIN_MS + 2_000), at(5_000)).unwrap().as_millis();
+        assert_eq!(age_ms(None), 3_250);
+        assert_eq!(age_ms(Some(at(0)..at(4_000))), 3_250, "it was frozen");
+        assert_eq!(age_ms(Some(at(1_990)..at(2_010))), 3_010);
+        assert_eq!(age_ms(Some(at(490)..at(510))), 4_490, "the timestamp is from a clock that is ahead");
     }
 
     #[test]
