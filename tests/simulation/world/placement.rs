@@ -125,7 +125,7 @@ impl World {
         self.lower_memory(watch)
     }
 
-    /// The states of the simulation do not grow, so the limit falls instead.
+    /// The states of the simulation hardly grow, so the limit falls instead.
     fn lower_memory(&mut self, watch: &mut Watch) -> Result<(), String> {
         let Some(bytes) = &mut watch.absence.memory_bytes else { return Ok(()) };
         *bytes = *bytes * 2 / 3;
@@ -178,9 +178,15 @@ impl World {
     /// Gives the planner the time for its moves, and checks that it makes no others until `end`.
     fn rest_until(&mut self, end: Duration, watch: &mut Watch) -> Result<(), String> {
         self.watch_for(self.settling_time(), watch)?;
-        let settled_at = self.simulation.now();
+        let mut settled_at = self.simulation.now();
+        let mut filled = watch.full.clone();
         while self.simulation.now() < end {
             self.watch_for(CHECK_INTERVAL, watch)?;
+            // A state that grows can fill a node, which must then lose a standby. Each node has this excuse once.
+            if !watch.full.is_subset(&filled) {
+                filled.extend(&watch.full);
+                settled_at = self.simulation.now() + MOVES_WITHIN;
+            }
             if watch.changed_at > settled_at {
                 return Err("the planner does not come to rest".to_owned());
             }
