@@ -461,7 +461,11 @@ def kafka_frozen(_) -> None:
 
 
 def node_crash(_):
-    node = node_of(active())
+    """Prefers the machine that also runs the cluster's DNS, because a failover must not depend on that."""
+    machines = [node_of(active(partition)) for partition in range(PARTITIONS)]
+    with_dns = kubectl("get", "pods", "--namespace=kube-system", "--output=jsonpath={.items[*].spec.nodeName}").split()
+    node = next((machine for machine in machines if machine in with_dns), machines[0])
+    say(f"{node} crashes; DNS runs on {with_dns}")
     run(UP, "node", "crash", node)
     time.sleep(3)
     kubectl("taint", "node", node, "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
