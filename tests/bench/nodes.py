@@ -83,7 +83,7 @@ class Node:
         """What the process takes of the machine."""
         process = Path("/proc") / str(self.process.pid)
         status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
-        sockets = sum(os.readlink(file).startswith("socket:") for file in (process / "fd").iterdir())
+        sockets = sum(file.is_socket() for file in (process / "fd").iterdir())
         return {"threads": int(status["Threads"]), "sockets": sockets, "mib": int(status["VmRSS"].split()[0]) // 1024}
 
     def get(self, path):
