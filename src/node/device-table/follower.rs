@@ -261,7 +261,7 @@ impl Follower {
         catalog.seals.push(Arc::clone(&version.seal));
         catalog.versions.push(version);
         let oldest_in_force = request.in_force.iter().flatten().copied().min().unwrap_or(0);
-        // Either clock may be ahead.
+        // The earlier time counts, in case the clock of the node or the broker is ahead.
         let now_ms = wall_clock_ms().min(self.topic.written_ms);
         if let Err(error) = self.topic.delete_old(&*self.log, now_ms, oldest_in_force) {
             tracing::warn!(%error, "old versions of the device table stay until its next change");

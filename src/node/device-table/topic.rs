@@ -39,7 +39,7 @@ impl Key {
 struct SealRecord {
     key: Key,
     seal: Arc<Seal>,
-    /// By the broker's clock. The time in the seal is that of a node.
+    /// The highest record timestamp up to this one. With `LogAppendTime`, it is independent of the writer's clock.
     written_ms: i64,
 }
 

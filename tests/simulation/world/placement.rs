@@ -182,7 +182,7 @@ impl World {
         let mut filled = watch.full.clone();
         while self.simulation.now() < end {
             self.watch_for(CHECK_INTERVAL, watch)?;
-            // A state that grows can fill a node, which must then lose a standby. Each node has this excuse once.
+            // A state that grows can fill a node, which must then lose a standby. This is allowed once per node.
             if !watch.full.is_subset(&filled) {
                 filled.extend(&watch.full);
                 settled_at = self.simulation.now() + MOVES_WITHIN;

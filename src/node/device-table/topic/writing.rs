@@ -100,7 +100,7 @@ impl TableTopic {
                 // The first seal goes last, or a later one would take its place.
                 old.extend(records.iter().rev().map(|it| record(it.key, None)));
             }
-            // Either clock may have been behind.
+            // The later time counts, in case the clock of the node or the broker was behind.
             replaced_ms = seal.change.at.0.max(*written_ms);
         }
         let unused =

@@ -109,8 +109,8 @@ impl InputClock {
         self.broker.map(read).filter(|broker_ms| *broker_ms <= own_ms.saturating_add(AHEAD_MAX_MS)).unwrap_or(own_ms)
     }
 
-    /// An upper bound of the age of a commit, which this node's own clock puts into the time `between`. The timestamp narrows
-    /// that time down, which is long if the process was frozen, and unknown after a restore.
+    /// Returns an upper bound of a commit's age. The commit happened within `between`, by this node's monotonic clock.
+    /// That range is long after a freeze and unknown after a restore, so the commit's timestamp narrows it.
     pub(super) fn commit_age_max(
         &self,
         between: Option<Range<Instant>>,
