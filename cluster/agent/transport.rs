@@ -8,7 +8,7 @@ use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use hotspare_cluster_core::detector::Observation;
@@ -16,7 +16,7 @@ use hotspare_os::sync::{Mutex, MutexGuard};
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::PEER_RTT;
 use hotspare_types::{NodeId, Slot};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::raft::{RaftTransport, RequestError};
 use crate::tls::PeerTls;
@@ -83,6 +83,10 @@ pub(crate) struct Link {
     next_id: AtomicU64,
     waiting: Mutex<HashMap<u64, oneshot::Sender<Frame>>>,
     round_trip: Mutex<RoundTrip>,
+    /// Notified when another address reaches the same peer.
+    duplicated: Notify,
+    /// Whether the address of this connection now leads to another peer.
+    is_misdirected: AtomicBool,
 }
 
 impl Link {
@@ -95,6 +99,8 @@ impl Link {
             next_id: AtomicU64::new(1),
             waiting: Mutex::default(),
             round_trip: Mutex::default(),
+            duplicated: Notify::new(),
+            is_misdirected: AtomicBool::new(false),
         }
     }
 
@@ -189,10 +195,9 @@ impl Links {
         self.links().get(slot).cloned()
     }
 
-    /// Whether there is already a connection to the same peer process.
-    fn is_connected_to(&self, theirs: &Hello) -> bool {
-        let held = self.get(&theirs.slot);
-        held.is_some_and(|link| link.incarnation == theirs.incarnation)
+    /// The existing connection to the same peer process.
+    fn to_process(&self, theirs: &Hello) -> Option<Arc<Link>> {
+        self.get(&theirs.slot).filter(|link| link.incarnation == theirs.incarnation)
     }
 
     /// The slots of all connected peers.

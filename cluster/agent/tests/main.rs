@@ -1,5 +1,6 @@
 //! The control plane with real sockets and files.
 
+mod addresses;
 mod common;
 mod golden;
 mod in_process;

@@ -1,7 +1,9 @@
 //! The client side: maintains a connection to one peer address and reports resets to the failure detector.
 
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use hotspare_cluster_core::detector::Observation;
@@ -21,7 +23,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// The retry delay after a rejected handshake.
 const REFUSED_RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The retry delay if the peer is already connected through another address.
+/// The retry delay if the address leads to this node, or to a peer that is already connected through another address.
 const DUPLICATE_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The retry delay right after a connection reset.
 const PROBE_RETRY_AFTER: Duration = Duration::from_millis(1);
@@ -40,7 +42,7 @@ enum Attempt {
     Failed,
 }
 
-/// Keeps reconnecting to `address` until the agent stops. Returns if the address belongs to this node.
+/// Keeps reconnecting to `address` until the agent stops, even if it leads to this node, because its target can change.
 pub(crate) async fn dial_forever<H: Handler>(
     address: String,
     handler: Arc<H>,
@@ -54,13 +56,18 @@ pub(crate) async fn dial_forever<H: Handler>(
         probe.take_if(|(_, until)| Instant::now() >= *until);
         let target = probe.as_ref().map_or(&address, |(resolved, _)| resolved);
         let pause = match attempt(target, handler.as_ref(), &limits).await {
-            Attempt::Connected { theirs, .. } if links.is_connected_to(&theirs) => DUPLICATE_RETRY_AFTER,
-            Attempt::Connected { theirs, reading, writing, resolved } => {
-                let reset = run_connection(&theirs, reading, writing, &handler, &links, &limits).await;
-                last_peer = Some(theirs.slot);
-                probe = reset.then(|| (resolved, Instant::now() + limits.probe_timeout));
-                continue;
-            }
+            Attempt::Connected { theirs, reading, writing, resolved } => match links.to_process(&theirs) {
+                Some(link) if !link.is_misdirected.load(Ordering::Acquire) => {
+                    link.duplicated.notify_one();
+                    DUPLICATE_RETRY_AFTER
+                }
+                _ => {
+                    let reset = run_connection(&address, &theirs, reading, writing, &handler, &links, &limits).await;
+                    last_peer = Some(theirs.slot);
+                    probe = reset.then(|| (resolved, Instant::now() + limits.probe_timeout));
+                    continue;
+                }
+            },
             Attempt::NotListening => {
                 probe = None;
                 if let Some(slot) = &last_peer {
@@ -68,7 +75,7 @@ pub(crate) async fn dial_forever<H: Handler>(
                 }
                 RETRY_AFTER
             }
-            Attempt::Myself => return,
+            Attempt::Myself => DUPLICATE_RETRY_AFTER,
             Attempt::Refused => REFUSED_RETRY_AFTER,
             Attempt::Failed if probe.is_some() => PROBE_RETRY_AFTER,
             Attempt::Failed => RETRY_AFTER,
@@ -174,10 +181,11 @@ pub(super) fn refusal_of(error: &io::Error, address: &str) -> Option<Refusal> {
     handshake_failure(error, address).map(Refusal::tls)
 }
 
-/// Reads responses until the connection ends. Returns whether the peer reset or closed it.
+/// Offers the connection as the link to its peer until it ends. Returns whether the peer reset or closed it.
 async fn run_connection<H: Handler>(
+    address: &str,
     theirs: &Hello,
-    mut reading: BufReader<net::ReadHalf>,
+    reading: BufReader<net::ReadHalf>,
     writing: net::WriteHalf,
     handler: &Arc<H>,
     links: &Arc<Links>,
@@ -188,7 +196,21 @@ async fn run_connection<H: Handler>(
     let link = Arc::new(Link::new(theirs, out));
     links.add(link.clone());
     handler.observe(&theirs.slot, Observation::Connected { incarnation: link.incarnation }).await;
-    let reset = loop {
+    let reset = tokio::select! {
+        biased;
+        reset = read_responses(&link, reading, limits) => reset,
+        never = recheck_address(address, &link, handler.as_ref(), limits) => match never {},
+    };
+    links.remove(&link);
+    if reset {
+        handler.observe(&theirs.slot, Observation::Reset { incarnation: link.incarnation }).await;
+    }
+    reset
+}
+
+/// Reads responses until the connection ends. Returns whether the peer reset or closed it.
+async fn read_responses(link: &Link, mut reading: BufReader<net::ReadHalf>, limits: &TransportOptions) -> bool {
+    loop {
         match timeout(limits.idle_max, frame::read(&mut reading, limits.frame_bytes_max)).await {
             Ok(Ok(frame)) => match frame.kind {
                 Kind::Response | Kind::RaftResponse => link.complete(frame),
@@ -196,16 +218,24 @@ async fn run_connection<H: Handler>(
                 _ => {}
             },
             // A protocol error is not evidence that the peer died.
-            Ok(Err(e)) if e.kind() == io::ErrorKind::InvalidData => break false,
-            Ok(Err(_)) => break true,
-            Err(_) => break false,
+            Ok(Err(e)) => return e.kind() != io::ErrorKind::InvalidData,
+            Err(_) => return false,
         }
-    };
-    links.remove(&link);
-    if reset {
-        handler.observe(&theirs.slot, Observation::Reset { incarnation: link.incarnation }).await;
     }
-    reset
+}
+
+/// Checks where `address` leads whenever another address reaches the same peer.
+///
+/// A stale DNS record can lead to a node that has inherited the IP address. Keeping that connection would leave the right node
+/// unconnected forever. So the other dialer replaces the link, this connection times out, and `address` is dialed again.
+async fn recheck_address<H: Handler>(address: &str, link: &Link, handler: &H, limits: &TransportOptions) -> Infallible {
+    loop {
+        link.duplicated.notified().await;
+        if matches!(attempt(address, handler, limits).await, Attempt::Connected { theirs, .. } if theirs.slot != link.slot)
+        {
+            link.is_misdirected.store(true, Ordering::Release);
+        }
+    }
 }
 
 /// Writes frames until the sender is gone or the connection breaks.
