@@ -465,7 +465,9 @@ def node_crash(_):
     machines = [node_of(active(partition)) for partition in range(PARTITIONS)]
     with_dns = kubectl("get", "pods", "--namespace=kube-system", "--output=jsonpath={.items[*].spec.nodeName}").split()
     node = next((machine for machine in machines if machine in with_dns), machines[0])
-    say(f"{node} crashes; DNS runs on {with_dns}")
+    # After a drain there can be two voters on it, and the pause then lasts until the machine is back.
+    hosted = [name for name, pod in pods().items() if pod["spec"].get("nodeName") == node]
+    say(f"{node} crashes with {hosted}; DNS runs on {with_dns}")
     run(UP, "node", "crash", node)
     time.sleep(3)
     kubectl("taint", "node", node, "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
