@@ -89,10 +89,10 @@ def container_crash(_):
 
 
 def drain(_):
-    pod = active()
-    node = node_of(pod)
+    node = node_of(active())
+    # An earlier drain can have left a second pod on the machine, which this one evicts too.
+    other = next(pod for pod in pods() if node_of(pod) != node)
     kubectl("drain", node, f"--pod-selector={SELECTOR}", "--ignore-daemonsets", "--timeout=120s")
-    other = next(p for p in ["hotspare-0", "hotspare-1", "hotspare-2"] if p != pod)
     eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": other, "namespace": "default"}})
     (WORK / "eviction.json").write_text(eviction)
     path = f"/api/v1/namespaces/default/pods/{other}/eviction"
