@@ -77,6 +77,7 @@ impl World {
             Fault::Cut(cut, is_cut) => self.simulation.set_cut(cut, is_cut),
             Fault::SlowLink(link, latency) => self.simulation.set_latency(link, latency),
             Fault::StaleAddress(link, is_stale) => self.simulation.set_stale(link, is_stale),
+            Fault::WrongAddress(host, leads_to) => self.simulation.set_wrong_address(host, leads_to),
             Fault::KafkaPath(host, fault) => drop(weather.paths.insert(host, fault)),
             Fault::Broker(number, fault) => drop(weather.brokers.insert(number, fault)),
             Fault::ServiceTime(time) => weather.service_time = time,

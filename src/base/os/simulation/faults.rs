@@ -26,6 +26,8 @@ pub enum Fault {
     SlowLink(Cut, Duration),
     /// One host dials an old address of another.
     StaleAddress(Cut, bool),
+    /// Sets or clears the other host to which the name of a host leads.
+    WrongAddress(HostId, Option<HostId>),
     /// Sets or clears the fault on a host's path to Kafka.
     KafkaPath(HostId, Option<PathFault>),
     /// Sets or clears the fault of the broker with this number, for all hosts.
@@ -145,6 +147,7 @@ enum Kind {
     SlowDisk,
     SlowLink,
     StaleAddress,
+    WrongAddress,
     KafkaPath,
     KafkaLoad,
     KafkaCut,
@@ -159,7 +162,7 @@ enum Kind {
 }
 
 /// Each kind of fault, and its weight.
-const KINDS: [(Kind, usize); 23] = [
+const KINDS: [(Kind, usize); 24] = [
     (Kind::Crash, 5),
     (Kind::Panic, 1),
     (Kind::Freeze, 2),
@@ -172,6 +175,7 @@ const KINDS: [(Kind, usize); 23] = [
     (Kind::SlowDisk, 1),
     (Kind::SlowLink, 1),
     (Kind::StaleAddress, 1),
+    (Kind::WrongAddress, 1),
     (Kind::KafkaPath, 1),
     (Kind::KafkaLoad, 1),
     (Kind::KafkaCut, 2),
@@ -303,6 +307,11 @@ impl FaultSchedule {
                 (vec![Fault::SlowLink(there, latency)], vec![Fault::SlowLink(there, Duration::ZERO)])
             }
             Kind::StaleAddress => (vec![Fault::StaleAddress(there, true)], vec![Fault::StaleAddress(there, false)]),
+            // The crash makes the peers dial the name again.
+            Kind::WrongAddress => (
+                vec![Fault::WrongAddress(host, Some(other)), Fault::Crash(host, Crash::Process)],
+                vec![Fault::WrongAddress(host, None), Fault::Start { host, without_disk: false }],
+            ),
             Kind::KafkaPath => {
                 (vec![Fault::KafkaPath(host, Some(dice.pick(&PathFault::ALL)))], vec![Fault::KafkaPath(host, None)])
             }

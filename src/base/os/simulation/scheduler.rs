@@ -444,6 +444,11 @@ impl Simulation {
         with(|shared| if is_stale { shared.network.stale.insert(link) } else { shared.network.stale.remove(&link) });
     }
 
+    /// Makes new connections to the name of `host` reach another host, or `host` again.
+    pub fn set_wrong_address(&mut self, host: HostId, leads_to: Option<HostId>) {
+        with(|shared| shared.network.leads_to.insert(host, leads_to.unwrap_or(host)));
+    }
+
     pub fn set_delay_max(&mut self, delay: Duration) {
         with(|shared| shared.network.delay_max = delay);
     }

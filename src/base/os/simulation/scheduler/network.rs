@@ -105,6 +105,8 @@ pub(crate) struct Network {
     powered: BTreeSet<HostId>,
     cuts: BTreeSet<Cut>,
     pub(crate) stale: BTreeSet<Cut>,
+    /// The host to which the name of each host leads. By default, that is the host itself.
+    pub(crate) leads_to: BTreeMap<HostId, HostId>,
     /// The fixed delay of each slow link, in addition to a random one of up to `delay_max`.
     pub(crate) latencies: BTreeMap<Cut, Duration>,
     pub(crate) delay_max: Duration,
@@ -122,6 +124,7 @@ impl Network {
             powered: BTreeSet::new(),
             cuts: BTreeSet::new(),
             stale: BTreeSet::new(),
+            leads_to: BTreeMap::new(),
             latencies: BTreeMap::new(),
             delay_max: Duration::from_millis(1),
             ends: BTreeMap::new(),
@@ -316,7 +319,9 @@ impl Shared {
     pub(crate) fn dial(&mut self, address: &str) -> Option<Number> {
         let from = self.current?;
         let name = address.rsplit_once(':').map_or(address, |(name, _)| name);
-        let to = HostId(self.network.names.iter().position(|known| known == name)?);
+        let named = HostId(self.network.names.iter().position(|known| known == name)?);
+        let to = self.network.leads_to.get(&named).copied().unwrap_or(named);
+        let address = address.replacen(name, self.network.names.get(to.0)?, 1);
         let links = [Cut { from, to }, Cut { from: to, to: from }];
         let arrives_at = self.delay() + links.iter().filter_map(|link| self.network.latencies.get(link)).sum();
         // A lost SYN is not retransmitted, because the caller times out first.
@@ -325,7 +330,7 @@ impl Shared {
         let arrives_at = if passes { arrives_at } else { Duration::MAX };
         self.network.dials_made += 1;
         let number = self.network.dials_made;
-        let dial = Dial { from, to, address: address.to_owned(), arrives_at, outcome: None, waker: None };
+        let dial = Dial { from, to, address, arrives_at, outcome: None, waker: None };
         self.network.dials.insert(number, dial);
         Some(number)
     }
