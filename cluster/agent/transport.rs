@@ -57,6 +57,8 @@ pub(crate) trait Handler: Send + Sync + 'static {
     fn hello(&self) -> Hello;
     /// Validates a peer's handshake and returns the negotiated protocol version.
     fn check(&self, theirs: &Hello) -> Result<u16, Refusal>;
+    /// Whether a member or an expected slot has no outgoing connection.
+    fn lacks_a_peer(&self) -> bool;
     /// Reports an event on an outgoing connection.
     fn observe(&self, slot: &Slot, seen: Observation) -> impl Future<Output = ()> + Send;
     /// A one-way message arrived.
@@ -182,22 +184,30 @@ impl Links {
         self.links().insert(link.slot.clone(), link);
     }
 
-    fn remove(&self, link: &Arc<Link>) {
+    /// Returns false if another link has replaced this one.
+    fn remove(&self, link: &Arc<Link>) -> bool {
         let mut links = self.links();
-        if links.get(&link.slot).is_some_and(|held| Arc::ptr_eq(held, link)) {
+        let is_held = links.get(&link.slot).is_some_and(|held| Arc::ptr_eq(held, link));
+        if is_held {
             links.remove(&link.slot);
         }
         drop(links);
         link.waiting().clear();
+        is_held
     }
 
     fn get(&self, slot: &Slot) -> Option<Arc<Link>> {
         self.links().get(slot).cloned()
     }
 
-    /// The existing connection to the same peer process.
-    fn to_process(&self, theirs: &Hello) -> Option<Arc<Link>> {
-        self.get(&theirs.slot).filter(|link| link.incarnation == theirs.incarnation)
+    /// Returns whether a link to the same peer process exists and is to be kept. If so, tells its dialer about the duplicate.
+    fn reject_duplicate(&self, theirs: &Hello) -> bool {
+        let Some(link) = self.get(&theirs.slot) else { return false };
+        let is_kept = link.incarnation == theirs.incarnation && !link.is_misdirected.load(Ordering::Acquire);
+        if is_kept {
+            link.duplicated.notify_one();
+        }
+        is_kept
     }
 
     /// The slots of all connected peers.

@@ -57,6 +57,13 @@ impl Handler for Server {
         })
     }
 
+    fn lacks_a_peer(&self) -> bool {
+        let (options, connected) = (&self.0.options, self.0.links.connected());
+        let state = self.0.replicated.read();
+        let mut slots = state.nodes.values().map(|member| &member.slot).chain(&options.expected_slots);
+        slots.any(|slot| *slot != options.slot && !connected.contains(slot))
+    }
+
     async fn observe(&self, slot: &Slot, seen: Observation) {
         let at = self.0.now();
         let _ = self.0.from_peers.send(Event::Observed { slot: slot.clone(), seen, at }).await;

@@ -17,6 +17,9 @@ use super::handshake::{Hello, Refusal, RefusalReason, Welcome};
 use super::{Handler, Link, Links, Request, Response, SEND_QUEUE_MAX, TransportOptions, net};
 use crate::tls::{PeerTls, handshake_failure, wrong_slot};
 
+#[cfg(test)]
+mod tests;
+
 /// The timeout for connecting, and again for the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The retry delay while a peer is unreachable.
@@ -42,7 +45,7 @@ enum Attempt {
     Failed,
 }
 
-/// Keeps reconnecting to `address` until the agent stops, even if it leads to this node, because its target can change.
+/// Keeps reconnecting to `address` until the agent stops. An address that leads to this node may belong to a missing peer.
 pub(crate) async fn dial_forever<H: Handler>(
     address: String,
     handler: Arc<H>,
@@ -56,26 +59,28 @@ pub(crate) async fn dial_forever<H: Handler>(
         probe.take_if(|(_, until)| Instant::now() >= *until);
         let target = probe.as_ref().map_or(&address, |(resolved, _)| resolved);
         let pause = match attempt(target, handler.as_ref(), &limits).await {
-            Attempt::Connected { theirs, reading, writing, resolved } => match links.to_process(&theirs) {
-                Some(link) if !link.is_misdirected.load(Ordering::Acquire) => {
-                    link.duplicated.notify_one();
-                    DUPLICATE_RETRY_AFTER
-                }
-                _ => {
-                    let reset = run_connection(&address, &theirs, reading, writing, &handler, &links, &limits).await;
-                    last_peer = Some(theirs.slot);
-                    probe = reset.then(|| (resolved, Instant::now() + limits.probe_timeout));
-                    continue;
-                }
-            },
+            Attempt::Connected { theirs, .. } if links.reject_duplicate(&theirs) => DUPLICATE_RETRY_AFTER,
+            Attempt::Connected { theirs, reading, writing, resolved } => {
+                let reset = run_connection(&address, &theirs, reading, writing, &handler, &links, &limits).await;
+                last_peer = Some(theirs.slot);
+                probe = reset.then(|| (resolved, Instant::now() + limits.probe_timeout));
+                continue;
+            }
             Attempt::NotListening => {
                 probe = None;
+                // If the peer is connected through another address, this one says nothing about it any more.
+                last_peer.take_if(|slot| links.get(slot).is_some());
                 if let Some(slot) = &last_peer {
                     handler.observe(slot, Observation::Refused).await;
                 }
                 RETRY_AFTER
             }
-            Attempt::Myself => DUPLICATE_RETRY_AFTER,
+            Attempt::Myself => {
+                while !handler.lacks_a_peer() {
+                    sleep(DUPLICATE_RETRY_AFTER).await;
+                }
+                DUPLICATE_RETRY_AFTER
+            }
             Attempt::Refused => REFUSED_RETRY_AFTER,
             Attempt::Failed if probe.is_some() => PROBE_RETRY_AFTER,
             Attempt::Failed => RETRY_AFTER,
@@ -181,7 +186,7 @@ pub(super) fn refusal_of(error: &io::Error, address: &str) -> Option<Refusal> {
     handshake_failure(error, address).map(Refusal::tls)
 }
 
-/// Offers the connection as the link to its peer until it ends. Returns whether the peer reset or closed it.
+/// Offers the connection as the link to its peer until it ends. Returns whether the peer reset or closed it while it was the link.
 async fn run_connection<H: Handler>(
     address: &str,
     theirs: &Hello,
@@ -201,7 +206,8 @@ async fn run_connection<H: Handler>(
         reset = read_responses(&link, reading, limits) => reset,
         never = recheck_address(address, &link, handler.as_ref(), limits) => match never {},
     };
-    links.remove(&link);
+    let is_replaced = !links.remove(&link);
+    let reset = reset && !is_replaced;
     if reset {
         handler.observe(&theirs.slot, Observation::Reset { incarnation: link.incarnation }).await;
     }
@@ -224,14 +230,15 @@ async fn read_responses(link: &Link, mut reading: BufReader<net::ReadHalf>, limi
     }
 }
 
-/// Checks where `address` leads whenever another address reaches the same peer.
+/// Checks where `address` leads whenever another address reaches the same peer while some peer is missing.
 ///
 /// A stale DNS record can lead to a node that has inherited the IP address. Keeping that connection would leave the right node
 /// unconnected forever. So the other dialer replaces the link, this connection times out, and `address` is dialed again.
 async fn recheck_address<H: Handler>(address: &str, link: &Link, handler: &H, limits: &TransportOptions) -> Infallible {
     loop {
         link.duplicated.notified().await;
-        if matches!(attempt(address, handler, limits).await, Attempt::Connected { theirs, .. } if theirs.slot != link.slot)
+        if handler.lacks_a_peer()
+            && matches!(attempt(address, handler, limits).await, Attempt::Connected { theirs, .. } if theirs.slot != link.slot)
         {
             link.is_misdirected.store(true, Ordering::Release);
         }
