@@ -13,7 +13,7 @@ use hotspare_os::simulation::HostId;
 use hotspare_os::simulation::faults::{Fault, TopicFault};
 use hotspare_types::{Epoch, PartitionId, Wait};
 
-use self::kills::Kills;
+use self::kills::{Kills, follows_failure};
 use crate::heartbeats::Heartbeats;
 use crate::kafka::BEGIN_MS;
 
@@ -23,6 +23,8 @@ mod kills;
 const OUTAGE_MIN_MS: i64 = Wait::OUTAGE_MS.cast_signed();
 /// The history may be this far off at each end of an outage: nodes sample their state, and heartbeats take time.
 const TOLERANCE_MS: i64 = 500;
+/// The last attempt to connect to a stale address takes this long to fail.
+const CONNECT_TIMEOUT_MS: i64 = 500;
 
 /// Milliseconds since the start of the simulation.
 type Period = Range<i64>;
@@ -64,6 +66,10 @@ pub struct Observer {
     are_messages_delayed: bool,
     slow_links: BTreeSet<(HostId, HostId)>,
     cuts: BTreeSet<(HostId, HostId)>,
+    /// The links whose stale address prolongs a cut.
+    stale: BTreeSet<(HostId, HostId)>,
+    /// The faults that delay the nodes' notice of a kill or of a commit, by their names.
+    blurs: BTreeSet<String>,
     /// The faults that keep a standby from reading the changelog, by their names.
     read_faults: BTreeSet<String>,
     /// The times with faults of both kinds, in which a leader may have no sign of a working active.
@@ -112,6 +118,10 @@ impl Observer {
             Fault::SlowLink(link, delay) => set(&mut self.slow_links, (link.from, link.to), !delay.is_zero()),
             Fault::Delay(most) => self.are_messages_delayed = most.as_millis() > 1,
             Fault::Clock(..) => self.has_wrong_clock = true,
+            Fault::Frozen(host, is_on) => set(&mut self.blurs, format!("freeze of {host:?}"), is_on),
+            Fault::KafkaTrouble(permille) => set(&mut self.blurs, "lost responses".to_owned(), permille > 0),
+            Fault::ServiceTime(time) => set(&mut self.blurs, "slow responses".to_owned(), !time.is_zero()),
+            Fault::StaleAddress(link, is_on) => set(&mut self.stale, (link.from, link.to), is_on),
             Fault::Cut(cut, is_on) => set(&mut self.cuts, (cut.from, cut.to), is_on),
             Fault::Topic(topic @ (TopicFault::ChangelogDenied | TopicFault::ChangelogSilent), is_on) => {
                 set(&mut self.read_faults, format!("{topic:?}"), is_on);
@@ -125,6 +135,11 @@ impl Observer {
             _ => {}
         }
         self.update_blind();
+        if matches!(fault, Fault::StaleAddress(_, false))
+            && let Some(period) = self.blind.last_mut().filter(|period| period.end == self.now_ms)
+        {
+            period.end += CONNECT_TIMEOUT_MS;
+        }
     }
 
     pub fn note_heartbeats(&mut self, heartbeats: Heartbeats) {
@@ -139,19 +154,22 @@ impl Observer {
     }
 
     fn update_blind(&mut self) {
-        let is_blind = !self.cuts.is_empty() && !self.read_faults.is_empty();
-        match self.blind.last_mut().filter(|period| period.end == i64::MAX) {
-            Some(period) if !is_blind => period.end = self.now_ms,
+        let is_cut = !self.cuts.is_empty() || !self.stale.is_empty();
+        let is_blind = is_cut && !self.read_faults.is_empty();
+        match self.blind.last_mut().filter(|period| period.end > self.now_ms) {
+            Some(period) if is_blind => period.end = i64::MAX,
+            Some(period) if period.end == i64::MAX => period.end = self.now_ms,
             None if is_blind => self.blind.push(self.now_ms..i64::MAX),
             _ => {}
         }
     }
 
-    /// A kill is timed only if no other fault blurs its start.
+    /// A kill is timed only if no other fault blurs its start or its end.
     pub fn note_kill(&mut self, host: HostId, incarnation: u64, now_ms: i64) {
         // A cut holds back the reset of the connections.
         let is_cut_off = self.cuts.iter().any(|(from, _)| *from == host);
-        if !is_cut_off && self.slow_links.is_empty() && !self.are_messages_delayed && now_ms >= self.calm_from_ms {
+        let is_blurred = !self.blurs.is_empty() || !self.slow_links.is_empty() || self.are_messages_delayed;
+        if !is_cut_off && !is_blurred && now_ms >= self.calm_from_ms {
             self.kills.killed_at.insert(incarnation, now_ms);
         }
     }
@@ -174,9 +192,13 @@ impl Observer {
         let history = cluster.history();
         let mut outages = Outage::all(&history, &cluster.standstills());
         tracing::info!(?outages, "recorded");
-        // Only wall clocks can time an outage of all nodes.
-        outages
-            .retain(|outage| !self.has_wrong_clock || !["nodes_down", "planned_stop"].contains(&outage.cause.as_str()));
+        // Only wall clocks can time an outage of all nodes, or a failed failover whose successor has seen no commit.
+        let needs_wall_clock = |outage: &Outage| {
+            let mut events = history.iter().filter(|event| outage.events.contains(&event.seq));
+            ["nodes_down", "planned_stop"].contains(&outage.cause.as_str())
+                || events.any(|event| follows_failure(event, &history))
+        };
+        outages.retain(|outage| !self.has_wrong_clock || !needs_wall_clock(outage));
         let tolerance_ms = |outage: &Outage| {
             let unseen_ms: i64 = self.blind.iter().map(|period| shared_ms(period, outage)).sum();
             (TOLERANCE_MS + self.report_delay_ms + unseen_ms) * i64::try_from(outage.partitions.len()).expect("few")
