@@ -104,6 +104,13 @@ impl Ledger {
         [wait_ms, step_ms, hold_ms].into_iter().flatten().sum()
     }
 
+    /// Lets windows stay open for this long after their end, and count the readings that arrive meanwhile.
+    pub fn allow_grace(&mut self, grace_ms: i64) {
+        for rules in self.rules.values_mut() {
+            rules.grace_max_ms = rules.grace_max_ms.max(grace_ms);
+        }
+    }
+
     /// Fails unless each device is offline whose silence had reached its deadline at `time_ms`, not counting outages.
     pub fn check_offline(&self, time_ms: i64, outages_ms: i64) -> Result<(), String> {
         let is_due = |last: &&Sent| last.arrival_ms.end() + alarms::SILENT_MS + outages_ms - last.outages_ms <= time_ms;

@@ -7,6 +7,7 @@ mod restore;
 mod routine;
 mod sweep;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
@@ -133,6 +134,8 @@ pub struct World {
     starts: Vec<(Duration, HostId)>,
     /// The host whose process is not started again when it has shut down.
     kept_down: Option<HostId>,
+    has_plain_topics: bool,
+    wrong_clocks: BTreeSet<HostId>,
     dice: Dice,
     /// The messages with which processes exited.
     ends: Arc<Mutex<Vec<String>>>,
@@ -214,6 +217,8 @@ impl World {
             stops: names.iter().map(|_| None).collect(),
             starts: Vec::new(),
             kept_down: None,
+            has_plain_topics,
+            wrong_clocks: BTreeSet::new(),
             dice: Dice::new(seed, 5),
             ends: Arc::default(),
             checks: Checks::new(shape, scenario, inputs),
@@ -499,6 +504,13 @@ impl World {
     }
 
     fn start(&mut self, host: HostId) {
+        // The process may take a wrong clock for the real time. Readings then look ahead, and close their windows later.
+        if self.has_plain_topics
+            && !self.wrong_clocks.is_empty()
+            && let Some(oracle) = &mut self.producers.oracle
+        {
+            oracle.ledger.allow_grace(STORM_END.as_millis().try_into().expect("short"));
+        }
         let mut config = Arc::clone(&self.configs[host.0]);
         let is_again = self.nodes[host.0].lock().is_some();
         if is_again && self.seed % 5 == 4 {
