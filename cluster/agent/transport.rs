@@ -57,7 +57,7 @@ pub(crate) trait Handler: Send + Sync + 'static {
     fn hello(&self) -> Hello;
     /// Validates a peer's handshake and returns the negotiated protocol version.
     fn check(&self, theirs: &Hello) -> Result<u16, Refusal>;
-    /// Whether a member or an expected slot has no outgoing connection.
+    /// Whether a member has no outgoing connection. Until the members are known, the expected slots count.
     fn lacks_a_peer(&self) -> bool;
     /// Reports an event on an outgoing connection.
     fn observe(&self, slot: &Slot, seen: Observation) -> impl Future<Output = ()> + Send;

@@ -60,8 +60,11 @@ impl Handler for Server {
     fn lacks_a_peer(&self) -> bool {
         let (options, connected) = (&self.0.options, self.0.links.connected());
         let state = self.0.replicated.read();
-        let mut slots = state.nodes.values().map(|member| &member.slot).chain(&options.expected_slots);
-        slots.any(|slot| *slot != options.slot && !connected.contains(slot))
+        let is_missing = |slot: &Slot| *slot != options.slot && !connected.contains(slot);
+        if state.nodes.is_empty() {
+            return options.expected_slots.iter().any(is_missing);
+        }
+        state.nodes.values().any(|member| is_missing(&member.slot))
     }
 
     async fn observe(&self, slot: &Slot, seen: Observation) {

@@ -62,14 +62,13 @@ pub(crate) async fn dial_forever<H: Handler>(
             Attempt::Connected { theirs, .. } if links.reject_duplicate(&theirs) => DUPLICATE_RETRY_AFTER,
             Attempt::Connected { theirs, reading, writing, resolved } => {
                 let reset = run_connection(&address, &theirs, reading, writing, &handler, &links, &limits).await;
-                last_peer = Some(theirs.slot);
+                // The address of a replaced link says nothing about its peer any more.
+                last_peer = Some(theirs.slot).filter(|slot| links.get(slot).is_none());
                 probe = reset.then(|| (resolved, Instant::now() + limits.probe_timeout));
                 continue;
             }
             Attempt::NotListening => {
                 probe = None;
-                // If the peer is connected through another address, this one says nothing about it any more.
-                last_peer.take_if(|slot| links.get(slot).is_some());
                 if let Some(slot) = &last_peer {
                     handler.observe(slot, Observation::Refused).await;
                 }

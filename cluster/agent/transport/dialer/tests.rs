@@ -108,18 +108,38 @@ impl Dialers {
     }
 }
 
-#[tokio::test]
-async fn an_address_that_a_peer_has_left_is_no_evidence_of_its_death() {
-    let dialers = Dialers::new();
-    let is_connected = |seen: &Observation| matches!(seen, Observation::Connected { .. });
-    let old_address = dialers.dial("b").await;
-    dialers.wait_for(is_connected).await;
-    old_address.abort();
-    dialers.wait_for(|seen| matches!(seen, Observation::Refused)).await;
+fn is_connected(seen: &Observation) -> bool {
+    matches!(seen, Observation::Connected { .. })
+}
 
+fn is_refused(seen: &Observation) -> bool {
+    matches!(seen, Observation::Refused)
+}
+
+#[tokio::test]
+async fn the_address_of_a_replaced_link_is_no_evidence_of_a_death() {
+    let dialers = Dialers::new();
+    let wrong_address = dialers.dial("b").await;
+    dialers.wait_for(is_connected).await;
+    dialers.links.get(&Slot("b".into())).unwrap().is_misdirected.store(true, Ordering::Release);
     dialers.dial("b").await;
     dialers.wait_for(is_connected).await;
+
+    wrong_address.abort();
     sleep(4 * RETRY_AFTER).await;
     let later = dialers.recorder.observations.lock().clone();
     assert!(later.is_empty(), "{later:?}");
+}
+
+#[tokio::test]
+async fn a_refusal_counts_although_a_proxy_keeps_another_connection_open() {
+    let dialers = Dialers::new();
+    let direct = dialers.dial("b").await;
+    dialers.wait_for(is_connected).await;
+    direct.abort();
+    dialers.wait_for(is_refused).await;
+
+    dialers.dial("b").await;
+    dialers.wait_for(is_connected).await;
+    dialers.wait_for(is_refused).await;
 }
