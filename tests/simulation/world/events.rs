@@ -84,8 +84,11 @@ impl World {
             Fault::Quota(pause) => weather.quota_pause = pause,
             Fault::Delay(most) => self.simulation.set_delay_max(most),
             Fault::Clock(host, offset_ms) => {
-                self.wrong_clocks.remove(&host);
-                self.wrong_clocks.extend((offset_ms != 0).then_some(host));
+                if offset_ms == 0 {
+                    self.wrong_clocks.remove(&host);
+                } else {
+                    self.wrong_clocks.insert(host);
+                }
                 self.simulation.set_wall_offset_ms(host, offset_ms);
             }
             Fault::SlowDisk(host, delay) => self.simulation.set_disk_delay(host, delay),
