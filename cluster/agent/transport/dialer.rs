@@ -45,6 +45,17 @@ enum Attempt {
     Failed,
 }
 
+/// How a connection has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    /// The peer reset or closed it.
+    Reset,
+    /// It timed out, or the peer broke the protocol. Neither is evidence that the peer died.
+    Abandoned,
+    /// Another connection had become the link, so this address says nothing about the peer any more.
+    Replaced,
+}
+
 /// Keeps reconnecting to `address` until the agent stops. An address that leads to this node may belong to a missing peer.
 pub(crate) async fn dial_forever<H: Handler>(
     address: String,
@@ -61,10 +72,9 @@ pub(crate) async fn dial_forever<H: Handler>(
         let pause = match attempt(target, handler.as_ref(), &limits).await {
             Attempt::Connected { theirs, .. } if links.reject_duplicate(&theirs) => DUPLICATE_RETRY_AFTER,
             Attempt::Connected { theirs, reading, writing, resolved } => {
-                let reset = run_connection(&address, &theirs, reading, writing, &handler, &links, &limits).await;
-                // The address of a replaced link says nothing about its peer any more.
-                last_peer = Some(theirs.slot).filter(|slot| links.get(slot).is_none());
-                probe = reset.then(|| (resolved, Instant::now() + limits.probe_timeout));
+                let end = run_connection(&address, &theirs, reading, writing, &handler, &links, &limits).await;
+                last_peer = (end != End::Replaced).then_some(theirs.slot);
+                probe = (end == End::Reset).then(|| (resolved, Instant::now() + limits.probe_timeout));
                 continue;
             }
             Attempt::NotListening => {
@@ -185,7 +195,7 @@ pub(super) fn refusal_of(error: &io::Error, address: &str) -> Option<Refusal> {
     handshake_failure(error, address).map(Refusal::tls)
 }
 
-/// Offers the connection as the link to its peer until it ends. Returns whether the peer reset or closed it while it was the link.
+/// Offers the connection as the link to its peer until it ends.
 async fn run_connection<H: Handler>(
     address: &str,
     theirs: &Hello,
@@ -194,27 +204,28 @@ async fn run_connection<H: Handler>(
     handler: &Arc<H>,
     links: &Arc<Links>,
     limits: &TransportOptions,
-) -> bool {
+) -> End {
     let (out, outgoing) = mpsc::channel(SEND_QUEUE_MAX);
     handler.spawn(write_all(outgoing, writing, limits.frame_bytes_max));
     let link = Arc::new(Link::new(theirs, out));
     links.add(link.clone());
     handler.observe(&theirs.slot, Observation::Connected { incarnation: link.incarnation }).await;
-    let reset = tokio::select! {
+    let end = tokio::select! {
         biased;
-        reset = read_responses(&link, reading, limits) => reset,
+        end = read_responses(&link, reading, limits) => end,
         never = recheck_address(address, &link, handler.as_ref(), limits) => match never {},
     };
-    let is_replaced = !links.remove(&link);
-    let reset = reset && !is_replaced;
-    if reset {
+    if !links.remove(&link) {
+        return End::Replaced;
+    }
+    if end == End::Reset {
         handler.observe(&theirs.slot, Observation::Reset { incarnation: link.incarnation }).await;
     }
-    reset
+    end
 }
 
-/// Reads responses until the connection ends. Returns whether the peer reset or closed it.
-async fn read_responses(link: &Link, mut reading: BufReader<net::ReadHalf>, limits: &TransportOptions) -> bool {
+/// Reads responses until the connection ends.
+async fn read_responses(link: &Link, mut reading: BufReader<net::ReadHalf>, limits: &TransportOptions) -> End {
     loop {
         match timeout(limits.idle_max, frame::read(&mut reading, limits.frame_bytes_max)).await {
             Ok(Ok(frame)) => match frame.kind {
@@ -222,9 +233,8 @@ async fn read_responses(link: &Link, mut reading: BufReader<net::ReadHalf>, limi
                 Kind::Pong => link.round_trip.lock().acknowledged(std::time::Instant::now()),
                 _ => {}
             },
-            // A protocol error is not evidence that the peer died.
-            Ok(Err(e)) => return e.kind() != io::ErrorKind::InvalidData,
-            Err(_) => return false,
+            Ok(Err(e)) if e.kind() != io::ErrorKind::InvalidData => return End::Reset,
+            Ok(Err(_)) | Err(_) => return End::Abandoned,
         }
     }
 }
