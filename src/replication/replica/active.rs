@@ -218,6 +218,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let partition = self.tenure.partition;
         let epoch = self.tenure.epoch();
         let committed_between = self.tenure.status.update(|status| Some(status.before_commit_at?..status.consumed_at?));
+        let commit_ms = self.owned.replica.input_committed_ms;
         self.note_lost_commits().await?;
         self.find_real_time().await?;
         self.update_pace();
@@ -239,7 +240,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         stats.phases.first_output = millis(caught_up_at.elapsed());
         stats.readings_replayed = readings;
         stats.pause = predecessor.map(|it| it.stopped_at.elapsed());
-        let commit_ms = self.owned.replica.followed_input_ms;
+        // Only a commit shows whether the cluster's time stands in for the broker's.
+        self.follow_cluster_time();
         stats.since_commit = self.clock.commit_age_max(committed_between, commit_ms, Instant::now());
         self.tenure.report(TenureEvent::Started(stats));
         self.catch_up.promoted(Instant::now());

@@ -213,7 +213,7 @@ impl<M: StateMachine> Checkpointer<M> {
         let partition = self.status.partition;
         Some(Header {
             created_at_ms: wall_clock_ms() - stale_ms,
-            origin: replica.origin_with_settings(),
+            origin: replica.checkpoint_origin(),
             ..Header::new(cluster, &self.identity, partition, replica.next(), replica.progress()?)
         })
     }

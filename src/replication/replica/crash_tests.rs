@@ -9,6 +9,7 @@ use std::time::Duration;
 use hotspare_kafka::model::{Kafka, NewRecord};
 use hotspare_os::sync::Mutex;
 
+use crate::checkpoint::Directory;
 use crate::control::TenureEnd;
 use crate::counter::{Counter, NoSettings};
 use crate::options::ActiveOptions;
@@ -124,6 +125,31 @@ fn a_restore_from_an_old_checkpoint_changes_no_result() {
         let sources: Vec<_> = used.flat_map(|series| series.get_label()).map(|label| label.value()).collect();
         assert!(sources.contains(&"checkpoint"), "seed {seed}: the checkpoint was not used: {sources:?}");
         reconnect_and_stop(&first, deposed);
+    }
+}
+
+#[test]
+fn a_checkpoint_knows_when_input_was_last_committed() {
+    // The first node has written that commit, and the second has followed it.
+    for successor in [0, 1] {
+        let kafka = broker();
+        let (mut nodes, running) = run_first_round(&kafka, 0, 0);
+        finish(running);
+        let node = &mut nodes[successor];
+        let directory = Directory::open_to_read(node.folder.path().join(P0.to_string()));
+        wait_known(node, "a checkpoint with all input", |status| {
+            let progress = status.progress.as_ref().filter(|it| it.next_input_offset.0 == ROUND).map(|it| it.encode());
+            directory.list().unwrap().iter().filter_map(|file| file.header()).any(|it| Some(it.progress) == progress)
+        });
+        node.release();
+        node.restore();
+        node.promotions.lock().clear();
+
+        let running = node.promote(2);
+        wait_known(node, "the promotion", |_| !node.promotions.lock().is_empty());
+        assert!(node.promotions.lock()[0].since_commit.is_some(), "node {successor}");
+        assert_eq!(node.statuses.get(P0).unwrap().origin.unwrap().input_committed_ms, None);
+        finish(running);
     }
 }
 

@@ -36,8 +36,8 @@ pub struct Replica<M: StateMachine> {
     origin: Option<Arc<Origin>>,
     /// The last settings record that the replica has followed, since its own last commit.
     followed_settings: Option<SettingsRecord>,
-    /// The timestamp of the last commit of input that the replica has followed.
-    pub(super) followed_input_ms: Option<i64>,
+    /// When input was last committed, in Unix milliseconds. It limits the downtime that a promotion reports.
+    pub(super) input_committed_ms: Option<i64>,
     /// The origin to record in this tenure's commits.
     pub(crate) tenure_origin: Origin,
     observer: Option<Arc<dyn StateObserver<M>>>,
@@ -125,7 +125,7 @@ impl<M: StateMachine> Replica<M> {
             checks: DigestChecks::default(),
             origin: None,
             followed_settings: None,
-            followed_input_ms: None,
+            input_committed_ms: None,
             tenure_origin: Origin::default(),
             observer: None,
             poisoned: BTreeSet::new(),
@@ -193,9 +193,10 @@ impl<M: StateMachine> Replica<M> {
         self.origin.as_ref()
     }
 
-    /// The origin with the text of the settings, because a checkpoint must be usable without the changelog.
-    pub(crate) fn origin_with_settings(&self) -> Option<Origin> {
+    /// Adds to the origin what a replica otherwise learns from the changelog, because a checkpoint must be usable without it.
+    pub(crate) fn checkpoint_origin(&self) -> Option<Origin> {
         let mut origin = Origin::clone(self.origin()?);
+        origin.input_committed_ms = self.input_committed_ms;
         if origin.settings_record.is_some() {
             origin.settings = committed_settings(&self.state).encode();
         }

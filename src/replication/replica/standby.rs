@@ -323,7 +323,7 @@ fn apply<M: StateMachine>(
         // A reseed is no sign that the partition worked.
         let is_reseed =
             replica.origin().map(|origin| origin.reseeded_at) == replica.progress().map(|progress| progress.commit);
-        replica.followed_input_ms = if is_reseed { None } else { Some(record.timestamp_ms) };
+        replica.input_committed_ms = if is_reseed { None } else { Some(record.timestamp_ms) };
     }
     if retained.is_none() && replica.is_settled() {
         checkpoints.take_if_due(replica, gives_way);

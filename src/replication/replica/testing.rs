@@ -14,7 +14,7 @@ use hotspare_types::{Epoch, Offset, PartitionId};
 
 use crate::checkpoint::DirectoryOptions;
 use crate::context::Context;
-use crate::control::{Duty, Ending, Order, PartitionEvent, StartPosition, TenureEnd};
+use crate::control::{Duty, Ending, Order, PartitionEvent, PromotionStats, StartPosition, TenureEnd, TenureEvent};
 use crate::options::{ActiveOptions, CheckpointOptions};
 use crate::partition::PartitionHandle;
 use crate::scheduler::Scheduler;
@@ -92,6 +92,7 @@ pub struct Node<M: StateMachine> {
     pub cluster_id: &'static str,
     /// The rebuilds of the replica.
     pub troubles: Arc<Mutex<Vec<String>>>,
+    pub promotions: Arc<Mutex<Vec<PromotionStats>>>,
     pub context: Arc<Context<M>>,
     pub folder: tempfile::TempDir,
     partition: Arc<PartitionHandle<M>>,
@@ -168,7 +169,8 @@ impl<M: StateMachine> Node<M> {
         let folder = tempfile::tempdir().expect("a folder");
         let troubles = Arc::<Mutex<Vec<String>>>::default();
         let running = Arc::<Mutex<Option<Running>>>::default();
-        let shared = (Arc::clone(&troubles), Arc::clone(&running));
+        let promotions = Arc::<Mutex<Vec<PromotionStats>>>::default();
+        let shared = (Arc::clone(&troubles), Arc::clone(&running), Arc::clone(&promotions));
         let report = Box::new(move |_, event| match event {
             PartitionEvent::Rebuilding(_) => shared.0.lock().push(format!("{event:?}")),
             // The partition renews its tenure.
@@ -179,13 +181,15 @@ impl<M: StateMachine> Node<M> {
                     _ = running.end.set(end);
                 }
             }
+            PartitionEvent::Tenure(_, TenureEvent::Started(stats)) => shared.2.lock().push(stats),
             PartitionEvent::Tenure(..) | PartitionEvent::Ended => {}
         });
         let context = Context { options, report, ..context(kafka, &world, settings, &folder) }.start();
         let log = Arc::clone(&context.log);
         let statuses = context.statuses.clone();
         let partition = Arc::new(PartitionHandle::start(&context, P0));
-        let node = Self { world, log, statuses, cluster_id: "ours", troubles, context, folder, partition, running };
+        let cluster_id = "ours";
+        let node = Self { world, log, statuses, cluster_id, troubles, promotions, context, folder, partition, running };
         wait_known(&node, "the restore", |status| status.settings_hash.is_some() || status.problem.is_some());
         node
     }

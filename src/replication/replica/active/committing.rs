@@ -180,7 +180,10 @@ impl<M: StateMachine> ActiveLoop<M> {
         }
         self.writer = Some(writer);
         self.owned.replica.committed(&transaction, result?);
-        self.committed_input = transaction.commit.next_input;
+        if self.committed_input != transaction.commit.next_input {
+            self.committed_input = transaction.commit.next_input;
+            self.owned.replica.input_committed_ms = Some(self.clock.commit_time_ms(begin));
+        }
         let replica = &self.owned.replica;
         self.tenure.status.update(|status| {
             status.observe(replica);

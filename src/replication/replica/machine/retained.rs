@@ -11,8 +11,9 @@ use crate::reseed::ReseedCommit;
 
 impl<M: StateMachine> Replica<M> {
     /// Sets the number of the commit that completed the changelog's last reseed, and the origin of the state's commit.
-    pub(crate) fn restored(mut self, reseeded_at: u64, origin: Option<Origin>) -> Self {
+    pub(crate) fn restored(mut self, reseeded_at: u64, mut origin: Option<Origin>) -> Self {
         self.reseeded_at = reseeded_at;
+        self.input_committed_ms = origin.as_mut().and_then(|origin| origin.input_committed_ms.take());
         self.origin = origin.map(Arc::new);
         self
     }
