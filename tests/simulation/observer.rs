@@ -13,7 +13,7 @@ use hotspare_os::simulation::HostId;
 use hotspare_os::simulation::faults::{Fault, TopicFault};
 use hotspare_types::{Epoch, PartitionId, Wait};
 
-use self::kills::{Kills, follows_failure};
+use self::kills::Kills;
 use crate::heartbeats::Heartbeats;
 use crate::kafka::BEGIN_MS;
 
@@ -66,8 +66,8 @@ pub struct Observer {
     are_messages_delayed: bool,
     slow_links: BTreeSet<(HostId, HostId)>,
     cuts: BTreeSet<(HostId, HostId)>,
-    /// The links whose stale address prolongs a cut.
-    stale: BTreeSet<(HostId, HostId)>,
+    /// The links with a stale address, and whether their connection has broken. Then they are as good as cut.
+    stale: BTreeMap<(HostId, HostId), bool>,
     /// The faults that delay the nodes' notice of a kill or of a commit, by their names.
     blurs: BTreeSet<String>,
     /// The faults that keep a standby from reading the changelog, by their names.
@@ -121,7 +121,8 @@ impl Observer {
             Fault::Frozen(host, is_on) => set(&mut self.blurs, format!("freeze of {host:?}"), is_on),
             Fault::KafkaTrouble(permille) => set(&mut self.blurs, "lost responses".to_owned(), permille > 0),
             Fault::ServiceTime(time) => set(&mut self.blurs, "slow responses".to_owned(), !time.is_zero()),
-            Fault::StaleAddress(link, is_on) => set(&mut self.stale, (link.from, link.to), is_on),
+            Fault::StaleAddress(link, true) => _ = self.stale.entry((link.from, link.to)).or_default(),
+            Fault::StaleAddress(link, false) => _ = self.stale.remove(&(link.from, link.to)),
             Fault::Cut(cut, is_on) => set(&mut self.cuts, (cut.from, cut.to), is_on),
             Fault::Topic(topic @ (TopicFault::ChangelogDenied | TopicFault::ChangelogSilent), is_on) => {
                 set(&mut self.read_faults, format!("{topic:?}"), is_on);
@@ -134,6 +135,7 @@ impl Observer {
             Fault::Broker(number, fault) => set(&mut self.read_faults, format!("broker {number}"), fault.is_some()),
             _ => {}
         }
+        self.break_stale_links(fault);
         self.update_blind();
         if matches!(fault, Fault::StaleAddress(_, false))
             && let Some(period) = self.blind.last_mut().filter(|period| period.end == self.now_ms)
@@ -153,8 +155,19 @@ impl Observer {
         self.update_blind();
     }
 
+    fn break_stale_links(&mut self, fault: Fault) {
+        let interrupted = match fault {
+            Fault::Crash(host, _) | Fault::Start { host, .. } | Fault::Frozen(host, _) => Some(host),
+            _ => None,
+        };
+        for (&(from, to), is_broken) in &mut self.stale {
+            *is_broken |= self.cuts.contains(&(from, to)) || self.cuts.contains(&(to, from));
+            *is_broken |= interrupted == Some(from) || interrupted == Some(to);
+        }
+    }
+
     fn update_blind(&mut self) {
-        let is_cut = !self.cuts.is_empty() || !self.stale.is_empty();
+        let is_cut = !self.cuts.is_empty() || self.stale.values().any(|is_broken| *is_broken);
         let is_blind = is_cut && !self.read_faults.is_empty();
         match self.blind.last_mut().filter(|period| period.end > self.now_ms) {
             Some(period) if is_blind => period.end = i64::MAX,
@@ -192,13 +205,9 @@ impl Observer {
         let history = cluster.history();
         let mut outages = Outage::all(&history, &cluster.standstills());
         tracing::info!(?outages, "recorded");
-        // Only wall clocks can time an outage of all nodes, or a failed failover whose successor has seen no commit.
-        let needs_wall_clock = |outage: &Outage| {
-            let mut events = history.iter().filter(|event| outage.events.contains(&event.seq));
-            ["nodes_down", "planned_stop"].contains(&outage.cause.as_str())
-                || events.any(|event| follows_failure(event, &history))
-        };
-        outages.retain(|outage| !self.has_wrong_clock || !needs_wall_clock(outage));
+        // Only wall clocks can time an outage of all nodes.
+        outages
+            .retain(|outage| !self.has_wrong_clock || !["nodes_down", "planned_stop"].contains(&outage.cause.as_str()));
         let tolerance_ms = |outage: &Outage| {
             let unseen_ms: i64 = self.blind.iter().map(|period| shared_ms(period, outage)).sum();
             (TOLERANCE_MS + self.report_delay_ms + unseen_ms) * i64::try_from(outage.partitions.len()).expect("few")

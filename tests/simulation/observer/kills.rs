@@ -53,7 +53,7 @@ impl Kills {
 }
 
 /// A node that dies before it has reported its own promotion leaves that downtime to its successor.
-pub(super) fn follows_failure(event: &HistoryEvent, history: &[HistoryEvent]) -> bool {
+fn follows_failure(event: &HistoryEvent, history: &[HistoryEvent]) -> bool {
     let mut predecessors =
         history.iter().filter(|it| it.partition == event.partition && it.epoch.0 + 1 == event.epoch.0);
     predecessors.any(|it| it.result == EventResult::Failed)
