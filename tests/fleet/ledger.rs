@@ -104,10 +104,10 @@ impl Ledger {
         [wait_ms, step_ms, hold_ms].into_iter().flatten().sum()
     }
 
-    /// Lets windows stay open for this long after their end, and count the readings that arrive meanwhile.
-    pub fn allow_grace(&mut self, grace_ms: i64) {
+    /// The readings that arrive in this period may seem to be ahead of the real time, and then do not move the watermark.
+    pub fn allow_ahead(&mut self, arrivals_ms: RangeInclusive<i64>) {
         for rules in self.rules.values_mut() {
-            rules.grace_max_ms = rules.grace_max_ms.max(grace_ms);
+            rules.ahead_ms = Some(arrivals_ms.clone());
         }
     }
 

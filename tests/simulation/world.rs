@@ -37,7 +37,7 @@ use crate::checks::Checks;
 use crate::device_table::{self, Tables};
 use crate::failpoints;
 use crate::input::{self, Input};
-use crate::kafka::{self, Weather};
+use crate::kafka::{self, BEGIN_MS, Weather};
 use crate::mistakes::{Mistake, Mistaken};
 use crate::oracle::Oracle;
 use crate::producers::{FEED_END, Producers};
@@ -54,6 +54,8 @@ const BACK_WITHIN: Duration = Duration::from_secs(15);
 const LOSS_FOUND_WITHIN: Duration = Duration::from_millis(2_500);
 /// An outage is in the history this long after its end.
 const REPORTED_WITHIN: Duration = Duration::from_secs(2);
+/// A node that has taken a wrong clock for the real time follows the others within this time.
+const CLOCK_CORRECTED_WITHIN: Duration = Duration::from_secs(4);
 /// The interval between invariant checks, in milliseconds.
 const LOOK_EVERY: u128 = 5;
 const LONG_LOOK_EVERY: u128 = 200;
@@ -135,7 +137,7 @@ pub struct World {
     /// The host whose process is not started again when it has shut down.
     kept_down: Option<HostId>,
     has_plain_topics: bool,
-    wrong_clocks: BTreeSet<HostId>,
+    slow_clocks: BTreeSet<HostId>,
     dice: Dice,
     /// The messages with which processes exited.
     ends: Arc<Mutex<Vec<String>>>,
@@ -218,7 +220,7 @@ impl World {
             starts: Vec::new(),
             kept_down: None,
             has_plain_topics,
-            wrong_clocks: BTreeSet::new(),
+            slow_clocks: BTreeSet::new(),
             dice: Dice::new(seed, 5),
             ends: Arc::default(),
             checks: Checks::new(shape, scenario, inputs),
@@ -504,12 +506,13 @@ impl World {
     }
 
     fn start(&mut self, host: HostId) {
-        // The process may take a wrong clock for the real time. Readings then look ahead, and close their windows later.
+        // The first peer that the process hears ties with it, and the earlier clock wins. It may also read what the storm has held up.
         if self.has_plain_topics
-            && !self.wrong_clocks.is_empty()
+            && !self.slow_clocks.is_empty()
             && let Some(oracle) = &mut self.producers.oracle
         {
-            oracle.ledger.allow_grace(STORM_END.as_millis().try_into().expect("short"));
+            let ms = |at: Duration| BEGIN_MS + i64::try_from(at.as_millis()).expect("a short simulation");
+            oracle.ledger.allow_ahead(ms(STORM_BEGIN)..=ms(STORM_END + CLOCK_CORRECTED_WITHIN));
         }
         let mut config = Arc::clone(&self.configs[host.0]);
         let is_again = self.nodes[host.0].lock().is_some();

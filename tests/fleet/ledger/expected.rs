@@ -4,6 +4,7 @@
 //! changed. So it computes how many readings had arrived at the earliest moment at which the window was allowed to close.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use super::Sent;
 use super::settings::{Definition, DrawnSettings, HOLD_MS};
@@ -22,6 +23,8 @@ pub(super) struct Rules {
     pub closes_silent: bool,
     /// Whether every window within `fill` of a reading has an output.
     pub always_fills: bool,
+    /// The arrival times of the readings that need not move the watermark.
+    pub ahead_ms: Option<RangeInclusive<i64>>,
 }
 
 impl Rules {
@@ -45,6 +48,7 @@ impl Rules {
             closes_silent: versions.iter().all(|it| it.idle_close_ms.is_some())
                 || all.iter().all(|settings| settings.retention_ms.is_some()),
             always_fills: retention_ms.is_none() && versions.iter().all(|it| it.fill_ms == strictest.fill_ms),
+            ahead_ms: None,
         })
     }
 
@@ -91,6 +95,8 @@ impl<'l> Expected<'l> {
         let mut this = Self::default();
         // Windows that end at `closable_ms` or before it were allowed to close.
         let (mut newest_ms, mut active_ms, mut closable_ms) = (0, 0, 0);
+        // Like `newest_ms`, without the readings that may seem ahead.
+        let mut passed_ms = 0;
         // The start of the first window since `retention` may have forgotten the series.
         let mut known_from_ms = i64::MAX;
         let mut times_ms = BTreeSet::new();
@@ -121,7 +127,7 @@ impl<'l> Expected<'l> {
                 continue;
             }
             let mut is_in_time = false;
-            for start_ms in rules.starts(time_ms, time_ms).filter(|ms| ms + size_ms + rules.grace_max_ms > newest_ms) {
+            for start_ms in rules.starts(time_ms, time_ms).filter(|ms| ms + size_ms + rules.grace_max_ms > passed_ms) {
                 let window = this.windows.entry(start_ms).or_default();
                 window.readings.push(sent);
                 if start_ms + size_ms > closable_ms && (start_ms >= known_from_ms || start_ms + size_ms > cutoff_ms) {
@@ -142,6 +148,12 @@ impl<'l> Expected<'l> {
             newest_ms = newest_ms.max(time_ms);
             if *is_counted {
                 active_ms = sent.arrival_ms.start() - sent.outages_ms;
+            }
+            if rules.ahead_ms.as_ref().is_some_and(|ahead_ms| ahead_ms.contains(&now_ms)) {
+                continue;
+            }
+            passed_ms = passed_ms.max(time_ms);
+            if *is_counted {
                 this.watermark_ms = this.watermark_ms.max(time_ms);
             }
         }

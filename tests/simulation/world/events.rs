@@ -84,10 +84,10 @@ impl World {
             Fault::Quota(pause) => weather.quota_pause = pause,
             Fault::Delay(most) => self.simulation.set_delay_max(most),
             Fault::Clock(host, offset_ms) => {
-                if offset_ms == 0 {
-                    self.wrong_clocks.remove(&host);
+                if offset_ms < 0 {
+                    self.slow_clocks.insert(host);
                 } else {
-                    self.wrong_clocks.insert(host);
+                    self.slow_clocks.remove(&host);
                 }
                 self.simulation.set_wall_offset_ms(host, offset_ms);
             }
