@@ -76,6 +76,14 @@ impl Expectation {
     }
 }
 
+/// How the topics differ from the last commit.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Damage {
+    Certain(String),
+    /// A marker that the coordinator has yet to write looks the same.
+    Suspected(String),
+}
+
 /// Reads back what a writer has committed, to detect records that Kafka has lost.
 #[derive(Clone, Copy)]
 pub(super) struct Auditor<'a> {
@@ -89,27 +97,29 @@ impl Auditor<'_> {
         Ok(self.log.read_back(self.partition, &[(topic, from)]).await?.pop().unwrap_or_default())
     }
 
-    /// Describes how the topics differ from the last commit, or returns `None` if they all end with it.
-    pub(super) async fn find_damage(&self, expected: &Expectation) -> Result<Option<String>, LogError> {
+    /// Returns `None` if all topics end with the last commit.
+    pub(super) async fn find_damage(&self, expected: &Expectation) -> Result<Option<Damage>, LogError> {
         let mut chunks = self.log.read_back(self.partition, &expected.offsets()).await?;
         let changelog = chunks.pop().unwrap_or_default();
         if expected.is_trimmed(&changelog) {
-            return Ok(Some(format!("the changelog now starts at offset {}", changelog.start)));
+            return Ok(Some(Damage::Certain(format!("the changelog now starts at offset {}", changelog.start))));
         }
         if !self.has_last_commit(expected, changelog).await? {
-            return Ok(Some("the changelog does not end with the last commit".to_owned()));
+            return Ok(Some(Damage::Suspected("the changelog does not end with the last commit".to_owned())));
         }
         for ((topic, receipt), chunk) in expected.receipts.iter().zip(chunks) {
             if is_replaced(receipt, &chunk) {
-                return Ok(Some(format!("the {topic} topic was recreated")));
+                return Ok(Some(Damage::Certain(format!("the {topic} topic was recreated"))));
             }
             let Audit { outcome, is_ahead, .. } =
                 self.audit(*topic, receipt, chunk, Extent::UntilKnown, &mut |_| {}).await?;
             if outcome != Outcome::Kept {
-                return Ok(Some(format!("the {topic} topic does not end with the last commit")));
+                return Ok(Some(Damage::Suspected(format!("the {topic} topic does not end with the last commit"))));
             }
             if is_ahead {
-                return Ok(Some(format!("the {topic} topic has committed records that the state lacks")));
+                return Ok(Some(Damage::Suspected(format!(
+                    "the {topic} topic has committed records that the state lacks"
+                ))));
             }
         }
         Ok(None)
@@ -230,6 +240,22 @@ mod tests {
             block_on(Auditor { log: &*log, partition: P0, writer: &*writer }.find_damage(&expected)).unwrap()
         });
         assert_eq!(kept, None);
-        assert!(ahead.unwrap().contains("records that the state lacks"));
+        assert!(matches!(ahead, Some(Damage::Suspected(text)) if text.contains("records that the state lacks")));
+    }
+
+    #[test]
+    fn no_late_marker_explains_a_trimmed_changelog() {
+        let kafka = broker();
+        let log = Node::<Counter>::start(&kafka, NoSettings, 0, 0).log;
+        let mut writer = block_on(log.fence(P0)).unwrap().writer;
+        let progress = Message { topic: Topic::Changelog, key: Some(PROGRESS_KEY), value: Some(b"1"), headers: &[] };
+        block_on(writer.transact(&[progress; 2])).unwrap();
+        kafka.lock().write_markers();
+        kafka.lock().delete_before("changelog", 0, 1).unwrap();
+        let (progress_from, changelog_start) = (Offset(1), Offset(0));
+        let expected =
+            Expectation { progress: Some(b"1".into()), progress_from, changelog_start, receipts: Vec::new() };
+        let damage = block_on(Auditor { log: &*log, partition: P0, writer: &*writer }.find_damage(&expected)).unwrap();
+        assert_eq!(damage, Some(Damage::Certain("the changelog now starts at offset 1".to_owned())));
     }
 }

@@ -15,7 +15,7 @@ use hotspare_types::{IncidentKind, Offset, Problem};
 
 use self::plan::{Losses, Repair, plan};
 use super::{ActiveLoop, Tenure, TenureEnd};
-use crate::audit::{Auditor, Expectation, published};
+use crate::audit::{Auditor, Damage, Expectation, published};
 use crate::checkpointer::OwnedReplica;
 use crate::last_commit::highest_epoch;
 use crate::machine::Replica;
@@ -53,8 +53,11 @@ pub(super) async fn check(
     // Check more than once, because the coordinator writes the markers after it responds. A busy one takes seconds.
     let mut waited = Duration::ZERO;
     loop {
-        let Some(damage) = auditor.find_damage(expected).await.unwrap_or_else(|error| Some(error.to_string())) else {
-            return Ok(waited);
+        let damage = match auditor.find_damage(expected).await {
+            Ok(None) => return Ok(waited),
+            Ok(Some(Damage::Certain(damage))) => return Err(TenureEnd::Interrupted(damage)),
+            Ok(Some(Damage::Suspected(damage))) => damage,
+            Err(error) => error.to_string(),
         };
         let pause = (PROBE_EVERY + waited).max(patience / PROBES_PER_PATIENCE).min(CHECK_INTERVAL);
         waited += pause;
