@@ -92,6 +92,9 @@ impl Observer {
             waits: Vec::new(),
         });
         self.kills.first_commits.entry((partition, sample.epoch)).or_insert(timeline.sampled_at..now_ms);
+        if sample.next_input != timeline.last.next_input {
+            self.kills.first_inputs.entry((partition, sample.epoch)).or_insert(timeline.sampled_at..now_ms);
+        }
         if !sample.awaits_marker {
             timeline.sampled_at = now_ms;
         }
@@ -249,9 +252,10 @@ impl Observer {
     }
 }
 
-/// No partition is in two outages at once. Promotions of several partitions may each cover only a part of their outage.
+/// No partition is in two outages at once. Of several partitions, each may be down for only a part of their outage.
 fn check_overlaps(outages: &[Outage]) -> Result<(), String> {
-    let is_whole = |outage: &Outage| outage.events.len() <= 1;
+    let is_whole =
+        |outage: &Outage| outage.events.len() <= 1 && (outage.events.is_empty() || outage.partitions.len() == 1);
     for (index, later) in outages.iter().enumerate() {
         for earlier in outages[..index].iter().filter(|earlier| is_whole(earlier) && is_whole(later)) {
             let shared_ms = earlier.until.min(later.until).ms_since(earlier.at.max(later.at));

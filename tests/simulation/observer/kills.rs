@@ -18,6 +18,8 @@ pub(super) struct Kills {
     pub(super) step_ms: i64,
     /// The two samples between which the first commit of each epoch appeared.
     pub(super) first_commits: BTreeMap<(PartitionId, Epoch), Period>,
+    /// The same for the first commit of input. An active that does not know the broker's clock begins with an empty commit.
+    pub(super) first_inputs: BTreeMap<(PartitionId, Epoch), Period>,
 }
 
 impl Kills {
@@ -41,7 +43,8 @@ impl Kills {
     /// Bounds a failover that only a kill has caused, and that no other fault has held up.
     fn downtime_ms(&self, event: &HistoryEvent) -> Option<Period> {
         let killed_at = *self.killed_at.get(&event.from_incarnation)?;
-        let commit = self.first_commits.get(&(event.partition, event.epoch))?;
+        let commits = if event.readings_replayed > 0 { &self.first_inputs } else { &self.first_commits };
+        let commit = commits.get(&(event.partition, event.epoch))?;
         let has_worked = self.first_commits.contains_key(&(event.partition, Epoch(event.epoch.0 - 1)));
         // Without a reset, the leader can only count from the last heartbeat or note.
         let was_reset = event.evidence.first().is_some_and(|evidence| evidence.what == "connection_reset");
