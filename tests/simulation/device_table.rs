@@ -14,6 +14,7 @@ use hotspare_windows::changelog::{EntryKey, Fact};
 use hotspare_windows::settings::Settings;
 use serde_json::{Value, json};
 
+use crate::accidents::Scenario;
 use crate::operators::Deed;
 use crate::world::{STORM_END, Seen, Shape};
 
@@ -49,7 +50,7 @@ pub fn extend_toml(text: &str) -> String {
 }
 
 /// The operators' changes, some of them at the same moment through two nodes.
-pub fn draw(seed: u64, shape: Shape) -> Vec<(Duration, Deed)> {
+pub fn draw(seed: u64, shape: Shape, scenario: Option<Scenario>) -> Vec<(Duration, Deed)> {
     let mut dice = Dice::new(seed, 98);
     let mut drawn = Vec::new();
     let mut at = Duration::from_secs(2);
@@ -57,7 +58,8 @@ pub fn draw(seed: u64, shape: Shape) -> Vec<(Duration, Deed)> {
         if index > 0 && dice.chance(800) {
             at = dice.time(Duration::from_secs(2), STORM_END);
         }
-        if index == 3 && dice.chance(300) {
+        // Only the active can write lost outputs again, so it has to survive.
+        if index == 3 && dice.chance(300) && scenario != Some(Scenario::LostOutputs) {
             drawn.push((at, Deed::KillAt("before_table_seal")));
         }
         let host = HostId(dice.below(shape.nodes as u64).try_into().expect("few"));

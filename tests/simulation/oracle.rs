@@ -26,6 +26,8 @@ pub struct Oracle {
     configs: Vec<String>,
     /// For each partition, the offsets of the next output and of the next alarm event that the ledger gets.
     next_offsets: Vec<[i64; 2]>,
+    /// Why the ledger has refused a record. Another attempt would stop at an earlier one, which the ledger already has.
+    refusal: Option<String>,
 }
 
 impl Oracle {
@@ -49,7 +51,7 @@ impl Oracle {
         let mut ledger = Ledger::new(settings);
         ledger.alarms = has_alarms.then(Default::default);
         let (fleet, next_offsets) = (Fleet::new(seed, partitions, BEGIN_MS), vec![[0; 2]; partitions as usize]);
-        Some(Self { fleet, ledger, is_append_time, configs, next_offsets })
+        Some(Self { fleet, ledger, is_append_time, configs, next_offsets, refusal: None })
     }
 
     /// Whether silence itself gives records.
@@ -85,13 +87,17 @@ impl Oracle {
         if ![&topics.changelog, &topics.output, &topics.alarms].into_iter().all(|topic| is_decided(topic)) {
             return Ok(false);
         }
+        if let Some(refusal) = &self.refusal {
+            return Err(refusal.clone());
+        }
         let sinks = [(&topics.output, Ledger::publish as fn(&mut _, &_) -> _), (&topics.alarms, Ledger::publish_alarm)];
         for ((topic, publish), next) in sinks.into_iter().zip(&mut self.next_offsets[partition as usize]) {
             let found = kafka.fetch(topic, partition, *next, Isolation::Committed, usize::MAX);
             let (records, end) = found.map_err(|code| format!("{topic} cannot be read: {code}"))?;
             for record in records.iter().filter_map(|entry| entry.data()?.value.as_deref()) {
                 tracing::debug!(record = %String::from_utf8_lossy(record), "published");
-                publish(&mut self.ledger, &inputs.without_topic(partition, record)?[..])?;
+                publish(&mut self.ledger, &inputs.without_topic(partition, record)?[..])
+                    .inspect_err(|refusal| self.refusal = Some(refusal.clone()))?;
             }
             *next = end;
         }

@@ -261,9 +261,8 @@ impl World {
     fn storm(&mut self, failpoint: Option<&'static str>) {
         let mut events = storm::draw(self.seed, self.shape, self.scenario, self.producers.oracle.is_some());
         if self.tables.is_some() {
-            events.extend(
-                device_table::draw(self.seed, self.shape).into_iter().map(|(at, deed)| (at, Event::Deed(deed))),
-            );
+            let deeds = device_table::draw(self.seed, self.shape, self.scenario);
+            events.extend(deeds.into_iter().map(|(at, deed)| (at, Event::Deed(deed))));
             events.sort_by_key(|(at, _)| *at);
         }
         if let Some(point) = failpoint {
