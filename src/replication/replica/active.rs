@@ -25,7 +25,7 @@ use hotspare_types::{Epoch, EventId, Offset, OperationId, PartitionId, Promotion
 use crate::checkpointer::OwnedReplica;
 use crate::context::{Context, GateState, InputGate};
 use crate::control::{Directives, Ending, HandoverResult, Order, PartitionEvent, TenureEnd, TenureEvent};
-use crate::machine::Replica;
+use crate::machine::{CommitTime, Replica};
 use crate::pacer::{EarlyCommits, Limits, Pace};
 use crate::standby::{Dropped, Standby};
 use crate::status::broker_clock::TimeSource;
@@ -218,7 +218,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let partition = self.tenure.partition;
         let epoch = self.tenure.epoch();
         let committed_between = self.tenure.status.update(|status| Some(status.before_commit_at?..status.consumed_at?));
-        let commit_ms = self.owned.replica.input_committed_ms;
+        let commit_ms = self.owned.replica.input_committed.map(CommitTime::ms);
         self.note_lost_commits().await?;
         self.find_real_time().await?;
         self.update_pace();
@@ -240,8 +240,6 @@ impl<M: StateMachine> ActiveLoop<M> {
         stats.phases.first_output = millis(caught_up_at.elapsed());
         stats.readings_replayed = readings;
         stats.pause = predecessor.map(|it| it.stopped_at.elapsed());
-        // Only a commit shows whether the cluster's time stands in for the broker's.
-        self.follow_cluster_time();
         stats.since_commit = self.clock.commit_age_max(committed_between, commit_ms, Instant::now());
         self.tenure.report(TenureEvent::Started(stats));
         self.catch_up.promoted(Instant::now());

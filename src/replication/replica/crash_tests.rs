@@ -13,7 +13,7 @@ use crate::checkpoint::Directory;
 use crate::control::TenureEnd;
 use crate::counter::{Counter, NoSettings};
 use crate::options::ActiveOptions;
-use crate::testing::{BEGIN_MS, Node, OPTIONS, P0, Running, broker, committed, finish, wait_known};
+use crate::testing::{BEGIN_MS, Node, OPTIONS, P0, Running, broker, broker_with, committed, finish, wait_known};
 
 /// More records than one poll returns, so that an active reads while a commit is in flight.
 const ROUND: i64 = 1_100;
@@ -129,10 +129,10 @@ fn a_restore_from_an_old_checkpoint_changes_no_result() {
 }
 
 #[test]
-fn a_checkpoint_knows_when_input_was_last_committed() {
+fn a_checkpoint_has_the_brokers_time_of_the_last_commit_of_input() {
     // The first node has written that commit, and the second has followed it.
-    for successor in [0, 1] {
-        let kafka = broker();
+    for (successor, has_append_time) in [(0, true), (1, true), (0, false), (1, false)] {
+        let kafka = broker_with(has_append_time);
         let (mut nodes, running) = run_first_round(&kafka, 0, 0);
         finish(running);
         let node = &mut nodes[successor];
@@ -147,7 +147,7 @@ fn a_checkpoint_knows_when_input_was_last_committed() {
 
         let running = node.promote(2);
         wait_known(node, "the promotion", |_| !node.promotions.lock().is_empty());
-        assert!(node.promotions.lock()[0].since_commit.is_some(), "node {successor}");
+        assert_eq!(node.promotions.lock()[0].since_commit.is_some(), has_append_time, "node {successor}");
         assert_eq!(node.statuses.get(P0).unwrap().origin.unwrap().input_committed_ms, None);
         finish(running);
     }

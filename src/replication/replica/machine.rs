@@ -36,8 +36,8 @@ pub struct Replica<M: StateMachine> {
     origin: Option<Arc<Origin>>,
     /// The last settings record that the replica has followed, since its own last commit.
     followed_settings: Option<SettingsRecord>,
-    /// When input was last committed, in Unix milliseconds. It limits the downtime that a promotion reports.
-    pub(super) input_committed_ms: Option<i64>,
+    /// When input was last committed. It limits the downtime that a promotion reports.
+    pub(super) input_committed: Option<CommitTime>,
     /// The origin to record in this tenure's commits.
     pub(crate) tenure_origin: Origin,
     observer: Option<Arc<dyn StateObserver<M>>>,
@@ -52,6 +52,21 @@ pub struct Replica<M: StateMachine> {
     is_trimmed: bool,
     /// The commit that completed the last reseed. Earlier commits are superseded, and may have unrelated settings.
     reseeded_at: u64,
+}
+
+/// The timestamp of a commit in Unix milliseconds, by the clock that has set it.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum CommitTime {
+    Broker(i64),
+    /// The changelog has no `LogAppendTime`.
+    Writer(i64),
+}
+
+impl CommitTime {
+    pub(super) fn ms(self) -> i64 {
+        let (Self::Broker(time_ms) | Self::Writer(time_ms)) = self;
+        time_ms
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,7 +140,7 @@ impl<M: StateMachine> Replica<M> {
             checks: DigestChecks::default(),
             origin: None,
             followed_settings: None,
-            input_committed_ms: None,
+            input_committed: None,
             tenure_origin: Origin::default(),
             observer: None,
             poisoned: BTreeSet::new(),
@@ -196,7 +211,11 @@ impl<M: StateMachine> Replica<M> {
     /// Adds to the origin what a replica otherwise learns from the changelog, because a checkpoint must be usable without it.
     pub(crate) fn checkpoint_origin(&self) -> Option<Origin> {
         let mut origin = Origin::clone(self.origin()?);
-        origin.input_committed_ms = self.input_committed_ms;
+        origin.input_committed_ms = match self.input_committed {
+            Some(CommitTime::Broker(time_ms)) => Some(time_ms),
+            // A writer's clock that was ahead would shorten the next outage of all nodes.
+            Some(CommitTime::Writer(_)) | None => None,
+        };
         if origin.settings_record.is_some() {
             origin.settings = committed_settings(&self.state).encode();
         }

@@ -16,7 +16,7 @@ use hotspare_types::{Offset, Problem, Role, invariants};
 use crate::checkpointer::OwnedReplica;
 use crate::context::Context;
 use crate::control::{Directive, Directives};
-use crate::machine::{FollowError, Replica};
+use crate::machine::{CommitTime, FollowError, Replica};
 use crate::status::Published;
 use crate::status::offset_watch::{CHECK_INTERVAL, Wanted, Watched};
 
@@ -323,7 +323,8 @@ fn apply<M: StateMachine>(
         // A reseed is no sign that the partition worked.
         let is_reseed =
             replica.origin().map(|origin| origin.reseeded_at) == replica.progress().map(|progress| progress.commit);
-        replica.input_committed_ms = if is_reseed { None } else { Some(record.timestamp_ms) };
+        let by_clock = if record.is_append_time { CommitTime::Broker } else { CommitTime::Writer };
+        replica.input_committed = (!is_reseed).then(|| by_clock(record.timestamp_ms));
     }
     if retained.is_none() && replica.is_settled() {
         checkpoints.take_if_due(replica, gives_way);

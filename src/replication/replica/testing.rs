@@ -251,12 +251,16 @@ pub fn wait_known<M: StateMachine>(node: &Node<M>, what: &str, mut condition: im
 }
 
 pub fn broker() -> Arc<Mutex<Kafka>> {
+    broker_with(true)
+}
+
+pub fn broker_with(has_append_time: bool) -> Arc<Mutex<Kafka>> {
     let mut kafka = Kafka::default();
     kafka.advance_to(BEGIN_MS);
     for topic in ["readings", "changelog", "windows", "dead-letters"] {
         let config = TopicConfig {
             compact: topic == "changelog",
-            log_append_time: topic != "readings",
+            log_append_time: has_append_time && topic != "readings",
             segment_records_max: 20,
             ..TopicConfig::default()
         };

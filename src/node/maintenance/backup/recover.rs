@@ -216,7 +216,7 @@ fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: Partition
         return Err(checkpoint.refused(reason).into());
     };
     settings.input_of(partition).into_iter().for_each(|input| log.inputs().set(partition, input));
-    let mut origin = header.origin.clone().unwrap_or_default();
+    let mut origin = Origin { input_committed_ms: None, ..header.origin.clone().unwrap_or_default() };
     // Reject a checkpoint from another Kafka cluster if it lacks the input topic's id: nodes could not detect that its offsets do
     // not apply.
     if origin.input_topic_id.is_empty() && !header.kafka_cluster_id.is_empty() {

@@ -56,7 +56,7 @@ pub struct Origin {
     /// The format level of the cluster, for commands that write to the changelog without a node; 0 if unknown.
     #[serde(default, skip_serializing_if = "is_default")]
     pub format_level: u32,
-    /// When input was last committed, in Unix milliseconds. Only checkpoints have it; in the changelog it is a record's timestamp.
+    /// The broker's timestamp of the last commit of input. Only checkpoints have it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub input_committed_ms: Option<i64>,
 }

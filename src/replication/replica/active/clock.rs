@@ -122,15 +122,11 @@ impl InputClock {
         Some(by_timestamp.unwrap_or(Duration::MAX).max(now - between.end).min(now - between.start))
     }
 
+    /// Only without `LogAppendTime` does the result depend on the nodes' wall clocks.
     fn at_most_since(&self, timestamp_ms: i64, now: Instant) -> Option<Duration> {
-        let since_ms = self.commit_time_ms(now).saturating_sub(timestamp_ms);
+        let now_ms = self.broker.map_or_else(hotspare_os::wall_clock_ms, |broker| broker.at(now));
+        let since_ms = now_ms.saturating_sub(timestamp_ms);
         Some(Duration::from_millis(u64::try_from(since_ms).ok()? + BROKER_SKEW_MS))
-    }
-
-    /// The time of a commit at this moment. Only without `LogAppendTime` does it depend on the nodes' wall clocks.
-    pub(super) fn commit_time_ms(&self, at: Instant) -> i64 {
-        let own = || BrokerTime { time_ms: hotspare_os::wall_clock_ms(), seen_at: Instant::now() };
-        self.broker.or(self.cluster).unwrap_or_else(own).at(at)
     }
 
     /// Notes the newest end that a fetch has found, and the next input offset.
@@ -244,14 +240,6 @@ mod tests {
         let since = |timestamp_ms| clock.at_most_since(timestamp_ms, begin + Duration::from_secs(1));
         assert_eq!(since(BEGIN_MS - 2_000), Some(Duration::from_millis(3_250)));
         assert_eq!(since(BEGIN_MS + 2_000), None);
-    }
-
-    #[test]
-    fn without_an_append_time_the_cluster_tells_the_age_of_a_commit() {
-        let Active { begin, mut clock } = Active::new();
-        clock.committed(None);
-        clock.follow_cluster(Some(BrokerTime { time_ms: BEGIN_MS, seen_at: begin }), Now::read());
-        assert_eq!(clock.at_most_since(BEGIN_MS - 2_000, begin), Some(Duration::from_millis(2_250)));
     }
 
     #[test]

@@ -17,6 +17,7 @@ use crate::audit::{Auditor, Expectation};
 use crate::checkpointer::OwnedReplica;
 use crate::context::Context;
 use crate::control::Directives;
+use crate::machine::CommitTime;
 use crate::pacer::CommitSample;
 use crate::status::offset_watch::Wanted;
 use crate::status::{OwnCommit, Published};
@@ -174,16 +175,17 @@ impl<M: StateMachine> ActiveLoop<M> {
         let ends = topics.map(|topic| (topic, writer.end(topic))).collect();
         self.tenure.status.watched.lock().wanted =
             Wanted::Commit { ends, changelog_start: transaction.origin.changelog_start };
-        self.clock.committed(writer.broker_time());
+        let broker_time = writer.broker_time();
+        self.clock.committed(broker_time);
         if result.is_ok() {
-            self.tenure.status.node.broker_clock().committed(writer.broker_time());
+            self.tenure.status.node.broker_clock().committed(broker_time);
         }
         self.writer = Some(writer);
         self.owned.replica.committed(&transaction, result?);
-        if self.committed_input != transaction.commit.next_input {
-            self.committed_input = transaction.commit.next_input;
-            self.owned.replica.input_committed_ms = Some(self.clock.commit_time_ms(begin));
+        if let Some(time) = broker_time.filter(|_| self.committed_input != transaction.commit.next_input) {
+            self.owned.replica.input_committed = Some(CommitTime::Broker(time.time_ms));
         }
+        self.committed_input = transaction.commit.next_input;
         let replica = &self.owned.replica;
         self.tenure.status.update(|status| {
             status.observe(replica);

@@ -159,7 +159,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         outcome
     }
 
-    pub(super) fn follow_cluster_time(&mut self) {
+    fn follow_cluster_time(&mut self) {
         let now = Now::read();
         if self.clock.follow_cluster(self.tenure.status.node.cluster_time(), now) {
             self.contact.leap_to(self.clock.real_time_ms(now));

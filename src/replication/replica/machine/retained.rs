@@ -6,14 +6,14 @@ use hotspare_machine::changelog::{Origin, PROGRESS_KEY};
 use hotspare_machine::state_machine::StateMachine;
 use hotspare_types::Offset;
 
-use super::{DigestChecks, Position, Replica};
+use super::{CommitTime, DigestChecks, Position, Replica};
 use crate::reseed::ReseedCommit;
 
 impl<M: StateMachine> Replica<M> {
     /// Sets the number of the commit that completed the changelog's last reseed, and the origin of the state's commit.
     pub(crate) fn restored(mut self, reseeded_at: u64, mut origin: Option<Origin>) -> Self {
         self.reseeded_at = reseeded_at;
-        self.input_committed_ms = origin.as_mut().and_then(|origin| origin.input_committed_ms.take());
+        self.input_committed = origin.as_mut().and_then(|it| it.input_committed_ms.take()).map(CommitTime::Broker);
         self.origin = origin.map(Arc::new);
         self
     }
