@@ -8,6 +8,8 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 pub(crate) struct Lease {
     valid_until: Instant,
+    /// The latest moment at which the node is known to have had no successor.
+    proven_at: Option<Instant>,
     /// Checks happen on demand. An idle partition causes one a minute, when it stores its position.
     is_wanted: bool,
     checking_since: Option<Instant>,
@@ -20,6 +22,7 @@ impl Lease {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             valid_until: now,
+            proven_at: None,
             is_wanted: false,
             checking_since: None,
             next_check_at: now,
@@ -44,11 +47,21 @@ impl Lease {
         self.is_valid(now)
     }
 
+    /// Whether the node still had no successor at this moment. If that is unknown, has it checked.
+    pub(crate) fn prove(&mut self, moment: Instant) -> bool {
+        let is_proven = self.proven_at.is_some_and(|proven_at| proven_at >= moment);
+        if !is_proven {
+            self.request_check();
+        }
+        is_proven
+    }
+
     pub(crate) fn request_check(&mut self) {
         self.is_wanted = true;
     }
 
     pub(crate) fn renew(&mut self, proven_at: Instant) {
+        self.proven_at = self.proven_at.max(Some(proven_at));
         self.valid_until = self.valid_until.max(proven_at + LEASE);
     }
 
@@ -67,9 +80,10 @@ impl Lease {
         self.next_check_at = began_at + CHECK_INTERVAL_MIN;
         self.has_check_failed = !is_confirmed;
         if is_confirmed {
+            self.renew(began_at);
             // If two checks in a row are slow, Kafka is slow. That must not stop the delivery.
             let took = now - began_at;
-            self.renew(began_at + took.min(self.last_check_took));
+            self.valid_until = self.valid_until.max(began_at + took.min(self.last_check_took) + LEASE);
             self.last_check_took = took;
         }
     }

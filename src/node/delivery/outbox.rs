@@ -23,6 +23,11 @@ impl Context<'_> {
         self.feeds.get_mut(&id).is_some_and(|feed| feed.lease.acquire(self.now))
     }
 
+    /// Whether the node is known to have had no successor at this moment. Can cause a request to Kafka.
+    pub(crate) fn was_active_at(&mut self, id: FeedId, moment: Instant) -> bool {
+        self.feeds.get_mut(&id).is_some_and(|feed| feed.lease.prove(moment))
+    }
+
     pub(crate) fn request_page(&mut self, id: FeedId, query: PageQuery) {
         if let Some(feed) = self.feeds.get_mut(&id) {
             feed.lacks_page_since.get_or_insert(self.now);

@@ -332,6 +332,11 @@ impl Alerts {
         }
     }
 
+    /// Whether Alertmanager has listed alerts that neither an event nor the state explains.
+    pub(super) fn has_unknown(&self) -> bool {
+        !self.unknown.is_empty()
+    }
+
     /// Ends the alerts that are no open alarm. A partial state can only end those that it has had.
     pub(super) fn end_audit(&mut self, is_partial: bool, now: Instant) {
         for (id, entry) in std::mem::take(&mut self.unknown) {

@@ -25,6 +25,10 @@ enum Audit {
     Listing,
     NeedsPage(Option<Cursor>, Instant),
     Requested,
+    /// An alert that the state lacks may be a successor's, so it ends only if there was none at the time of the listing.
+    NeedsProof {
+        is_partial: bool,
+    },
 }
 
 pub(super) struct Rounds {
@@ -32,13 +36,21 @@ pub(super) struct Rounds {
     count: u64,
     next_at: Instant,
     audit: Audit,
+    listed_at: Instant,
     /// Whether the alerts include all open alarms.
     pub(super) is_complete: bool,
 }
 
 impl Rounds {
     pub(super) fn new(interval: Duration, now: Instant) -> Self {
-        Self { interval, count: 0, next_at: now + interval, audit: Audit::NeedsListing, is_complete: false }
+        Self {
+            interval,
+            count: 0,
+            next_at: now + interval,
+            audit: Audit::NeedsListing,
+            listed_at: now,
+            is_complete: false,
+        }
     }
 
     /// Returns whether a listing begins now.
@@ -62,6 +74,7 @@ impl Rounds {
         // The audit may have begun without it.
         if self.lacks_listing() {
             alerts.begin_audit(listed, now);
+            self.listed_at = now;
             self.audit = Audit::NeedsPage(None, now);
         }
     }
@@ -77,8 +90,7 @@ impl Rounds {
         if page.next.is_some() {
             self.audit = Audit::NeedsPage(page.next, now);
         } else {
-            alerts.end_audit(page.is_partial, now);
-            self.audit = Audit::Done;
+            self.audit = Audit::NeedsProof { is_partial: page.is_partial };
             self.is_complete = true;
         }
     }
@@ -90,6 +102,12 @@ impl Rounds {
         {
             self.audit = Audit::Requested;
             cx.request_page(id, PageQuery { rule: None, from, count: PAGE_SIZE });
+        }
+        if let Audit::NeedsProof { is_partial } = self.audit
+            && (!alerts.has_unknown() || cx.was_active_at(id, self.listed_at))
+        {
+            alerts.end_audit(is_partial, now);
+            self.audit = Audit::Done;
         }
         // The interval begins when the firing alerts are sent, or a slow Alertmanager would never get the resolved ones.
         if alerts.queued_rules(Priority::Firing).next().is_some() {

@@ -193,6 +193,24 @@ fn the_deadline_of_an_all_clear_counts_only_while_the_node_can_send() {
 }
 
 #[test]
+fn a_replaced_node_does_not_resolve_the_alerts_of_its_successor() {
+    let mut successor = World::new(Kind::Alertmanager);
+    successor.toggle("door", "own");
+    successor.toggle("warm", "new");
+    successor.run(1);
+    let mut world = World::new(Kind::Alertmanager);
+    // An audit begins within the lease of the last commit.
+    world.fail_over();
+    world.toggle("door", "own");
+    (world.is_replaced, world.has_stale_pages) = (true, true);
+    world.firing = successor.firing;
+    assert_eq!(world.run(10), ["own firing"]);
+    // Without a successor, the alert is a stale one.
+    world.is_replaced = false;
+    assert_eq!(world.run(10), ["new resolved"]);
+}
+
+#[test]
 fn a_refused_open_alert_is_offered_before_an_all_clear() {
     for seconds in 30..35 {
         let mut world = two_open_alarms();

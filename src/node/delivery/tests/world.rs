@@ -26,6 +26,8 @@ pub(super) struct World {
     pub(super) tenure: Tenure,
     /// Events are then published by a successor.
     pub(super) is_replaced: bool,
+    /// The replica of a replaced node answers for a moment as if it were current.
+    pub(super) has_stale_pages: bool,
     pub(super) is_restored: bool,
     pub(super) is_history: bool,
     topic: Vec<(String, Instant)>,
@@ -96,6 +98,7 @@ impl World {
                 alarms_end: Some(Offset(0)),
             },
             is_replaced: false,
+            has_stale_pages: false,
             is_restored: false,
             is_history: false,
             topic: Vec::new(),
@@ -318,7 +321,8 @@ impl World {
                 Response::Loaded(id, load, batch)
             }
             Command::Page(id, query) => {
-                let page = if self.is_replaced { Err(NoPage::Unavailable) } else { Ok(self.page(&query)) };
+                let is_available = !self.is_replaced || self.has_stale_pages;
+                let page = if is_available { Ok(self.page(&query)) } else { Err(NoPage::Unavailable) };
                 Response::Page(id, query, page)
             }
             Command::PostEvent(id, attempt) => {
