@@ -66,7 +66,7 @@ pub struct Observer {
     are_messages_delayed: bool,
     slow_links: BTreeSet<(HostId, HostId)>,
     cuts: BTreeSet<(HostId, HostId)>,
-    /// The links with a stale address, and whether their connection has broken. Then they are as good as cut.
+    /// The links with a stale address, and whether their connection has broken. A broken one cannot reconnect, so it counts as cut.
     stale: BTreeMap<(HostId, HostId), bool>,
     /// The faults that delay the nodes' notice of a kill or of a commit, by their names.
     blurs: BTreeSet<String>,

@@ -505,7 +505,7 @@ impl World {
     }
 
     fn start(&mut self, host: HostId) {
-        // The first peer that the process hears ties with it, and the earlier clock wins. It may also read what the storm has held up.
+        // A starting node adopts the earlier of its own clock and its first peer's. It may then read a backlog from any time of the storm.
         if self.has_plain_topics
             && !self.slow_clocks.is_empty()
             && let Some(oracle) = &mut self.producers.oracle

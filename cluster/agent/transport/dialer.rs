@@ -52,7 +52,7 @@ enum End {
     Reset,
     /// It timed out, or the peer broke the protocol. Neither is evidence that the peer died.
     Abandoned,
-    /// Another connection had become the link, so this address says nothing about the peer any more.
+    /// Another connection has replaced it, so a refusal at this address is no evidence that the peer died.
     Replaced,
 }
 

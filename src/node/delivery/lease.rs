@@ -47,7 +47,7 @@ impl Lease {
         self.is_valid(now)
     }
 
-    /// Whether the node still had no successor at this moment. If that is unknown, has it checked.
+    /// Whether the node is known to have had no successor at `moment`. If not, requests a check.
     pub(crate) fn prove(&mut self, moment: Instant) -> bool {
         let is_proven = self.proven_at.is_some_and(|proven_at| proven_at >= moment);
         if !is_proven {

@@ -80,7 +80,7 @@ impl Expectation {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Damage {
     Certain(String),
-    /// A marker that the coordinator has yet to write looks the same.
+    /// A late transaction marker would cause the same mismatch.
     Suspected(String),
 }
 
@@ -252,9 +252,12 @@ mod tests {
         block_on(writer.transact(&[progress; 2])).unwrap();
         kafka.lock().write_markers();
         kafka.lock().delete_before("changelog", 0, 1).unwrap();
-        let (progress_from, changelog_start) = (Offset(1), Offset(0));
-        let expected =
-            Expectation { progress: Some(b"1".into()), progress_from, changelog_start, receipts: Vec::new() };
+        let expected = Expectation {
+            progress: Some(b"1".into()),
+            progress_from: Offset(1),
+            changelog_start: Offset(0),
+            receipts: Vec::new(),
+        };
         let damage = block_on(Auditor { log: &*log, partition: P0, writer: &*writer }.find_damage(&expected)).unwrap();
         assert_eq!(damage, Some(Damage::Certain("the changelog now starts at offset 1".to_owned())));
     }

@@ -208,7 +208,7 @@ impl<M: StateMachine> Replica<M> {
         self.origin.as_ref()
     }
 
-    /// Adds to the origin what a replica otherwise learns from the changelog, because a checkpoint must be usable without it.
+    /// The origin with the settings and the time of the last input commit, because a checkpoint must be usable without the changelog.
     pub(crate) fn checkpoint_origin(&self) -> Option<Origin> {
         let mut origin = Origin::clone(self.origin()?);
         origin.input_committed_ms = match self.input_committed {

@@ -323,8 +323,13 @@ fn apply<M: StateMachine>(
         // A reseed is no sign that the partition worked.
         let is_reseed =
             replica.origin().map(|origin| origin.reseeded_at) == replica.progress().map(|progress| progress.commit);
-        let by_clock = if record.is_append_time { CommitTime::Broker } else { CommitTime::Writer };
-        replica.input_committed = (!is_reseed).then(|| by_clock(record.timestamp_ms));
+        replica.input_committed = if is_reseed {
+            None
+        } else if record.is_append_time {
+            Some(CommitTime::Broker(record.timestamp_ms))
+        } else {
+            Some(CommitTime::Writer(record.timestamp_ms))
+        };
     }
     if retained.is_none() && replica.is_settled() {
         checkpoints.take_if_due(replica, gives_way);

@@ -25,7 +25,7 @@ enum Audit {
     Listing,
     NeedsPage(Option<Cursor>, Instant),
     Requested,
-    /// An alert that the state lacks may be a successor's, so it ends only if there was none at the time of the listing.
+    /// A successor may have raised the unknown alerts. Waits for proof that this node was still the active at the listing.
     NeedsProof {
         is_partial: bool,
     },

@@ -182,7 +182,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         }
         self.writer = Some(writer);
         self.owned.replica.committed(&transaction, result?);
-        if let Some(time) = broker_time.filter(|_| self.committed_input != transaction.commit.next_input) {
+        let has_input = transaction.commit.next_input != self.committed_input;
+        if has_input && let Some(time) = broker_time {
             self.owned.replica.input_committed = Some(CommitTime::Broker(time.time_ms));
         }
         self.committed_input = transaction.commit.next_input;
