@@ -35,6 +35,19 @@ pub struct Identity {
 }
 
 impl Identity {
+    /// The identity of a node with an empty data folder.
+    pub(crate) fn new(cluster_name: &str, slot: &Slot) -> Self {
+        Self {
+            cluster_name: cluster_name.to_owned(),
+            cluster_id: String::new(),
+            slot: slot.clone(),
+            node_id: NodeId(0),
+            store_uuid: uuid::Uuid::new_v4().to_string(),
+            removed: false,
+            format_level: 0,
+        }
+    }
+
     /// Reads the identity in a data folder, if it has a readable one. The node may be running.
     #[must_use]
     pub fn read(folder: &Path) -> Option<Self> {
@@ -142,15 +155,7 @@ pub(crate) fn load(folder: &Path, cluster_name: &str, slot: &Slot) -> Result<Ide
 }
 
 fn create(folder: &Path, cluster_name: &str, slot: &Slot) -> Result<Identity, IdentityError> {
-    let identity = Identity {
-        cluster_name: cluster_name.to_owned(),
-        cluster_id: String::new(),
-        slot: slot.clone(),
-        node_id: NodeId(0),
-        store_uuid: uuid::Uuid::new_v4().to_string(),
-        removed: false,
-        format_level: 0,
-    };
+    let identity = Identity::new(cluster_name, slot);
     save(folder, &identity)?;
     Ok(identity)
 }

@@ -45,21 +45,52 @@ fn each_older_release_is_stopped_under_load_and_resumed_exactly() {
     }
 }
 
-/// The new node ends without a change of its folder, and the release can have the folder back.
+/// The new node changes nothing in its folder, and the release can have the folder back.
 fn refuse_rolling_upgrade(cluster: &mut TestCluster<'_>, old: &str) {
     cluster.nodes[2].sigterm();
     cluster.nodes[2].wait_exit_code(0, WITHIN);
     let folder = cluster.dir().join("hotspare-2/data");
-    let before = files(&folder);
+    let aside = folder.with_file_name("aside");
+    let mut before = files(&folder);
     cluster.nodes[2] = cluster.nodes[2].run_by(&program());
-    cluster.nodes[2].start();
-    cluster.nodes[2].wait_exit_code(1, WITHIN);
-    let log = cluster.nodes[2].log_tail(3);
-    assert!(log.contains("stop all nodes") && log.contains("upgrade finalize"), "{log}");
+
+    assert_refused(&mut cluster.nodes[2]);
     assert_eq!(files(&folder), before);
+
+    std::fs::rename(&folder, &aside).expect("a folder");
+    assert_refused(&mut cluster.nodes[2]);
+    assert!(!folder.exists(), "an empty disk stays empty");
+    std::fs::rename(&aside, &folder).expect("a folder");
+
+    // If it meets its peers only after its start, it waits for their upgrade.
+    cluster.nodes[..2].iter_mut().for_each(Node::sigstop);
+    cluster.nodes[2].start();
+    cluster.wait_until("the node runs", WITHIN, |it| it.nodes[2].status());
+    cluster.nodes[..2].iter_mut().for_each(Node::sigcont);
+    cluster.wait_until("the refusal", WITHIN, |it| names_both_ways(&it.nodes[2].log_since_start()).then_some(()));
+    cluster.nodes[2].sigterm();
+    cluster.nodes[2].wait_exit_code(0, WITHIN);
+    let mut after = files(&folder);
+    for of_any_process in ["lock", "last-run", "raft/probe"].map(|name| folder.join(name)) {
+        before.remove(&of_any_process);
+        after.remove(&of_any_process);
+    }
+    assert_eq!(after, before);
+
     cluster.nodes[2] = cluster.nodes[2].run_by(old);
     cluster.nodes[2].start();
     cluster.wait_ready();
+}
+
+fn assert_refused(node: &mut Node) {
+    node.start();
+    node.wait_exit_code(1, WITHIN);
+    let log = node.log_since_start();
+    assert!(names_both_ways(&log), "{log}");
+}
+
+fn names_both_ways(log: &str) -> bool {
+    log.contains("stop all nodes") && log.contains("upgrade finalize")
 }
 
 /// The third node still has the old release's folder. Then the previous release runs alone.
