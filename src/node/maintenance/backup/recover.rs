@@ -13,6 +13,7 @@ use hotspare_replica::last_commit::{effective_settings, read_inputs};
 use hotspare_replica::reseed::receipts_since;
 use hotspare_types::{Epoch, InputPosition, Offset, PREVIOUS_FORMAT_LEVEL, PartitionId, WallTime};
 use hotspare_windows::changelog::{Counters, Origin, Progress, Receipts};
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::Store;
 
 use super::changelog::{newest_commit, read_state};
@@ -108,15 +109,7 @@ pub fn plan_discard(
                 "  warning: windows will lack the readings before offset {offset}, and late readings can publish a closed window again"
             )
         });
-        let (mut settings, mut has_commit) = (Arc::clone(config.settings()), false);
-        if log.partitions(Topic::Changelog)?.is_some() {
-            let (commit, recorded) = block_on(effective_settings::<Store>(log, &settings, partition))?;
-            (settings, has_commit) = (recorded.without_lineage().map_or(settings, Arc::new), commit.is_some());
-        }
-        if !has_commit && best.is_none() {
-            // Nothing shows that the upgrade is finalized. If it is, the active switches to the current rules.
-            settings = settings.at_format_level(PREVIOUS_FORMAT_LEVEL).unwrap_or(settings);
-        }
+        let mut settings = settings_after_discard(log, config, partition, best.as_ref().map(|best| &best.settings))?;
         if let Some(input) = input {
             settings = settings.for_input(&input).map_err(BackupError::Refused)?;
         }
@@ -125,10 +118,6 @@ pub fn plan_discard(
         if let Some(best) = best {
             // Continue the old checkpoint's commit numbers, so that a later reseed prefers checkpoints written after the discard.
             progress.commit = best.progress.commit;
-            // Nodes of the previous release may still be in the cluster.
-            if best.settings.rules_version() < settings.rules_version() {
-                settings = best.settings.without_lineage().map_or(settings, Arc::new);
-            }
             plan.lines.push(format!(
                 "  warning: this node has a checkpoint with {} entries, after {} counted readings; hotspare state reseed would keep it",
                 best.progress.entries, best.progress.counters.counted
@@ -148,6 +137,30 @@ pub fn plan_discard(
         plan.steps.push(Step { partition, found, checkpoint: None, settings, progress, origin, keeps_facts: false });
     }
     Ok(plan)
+}
+
+/// Chooses settings whose rules every node can follow, also a node of the previous release.
+fn settings_after_discard(
+    log: &dyn Log,
+    config: &Config,
+    partition: PartitionId,
+    of_checkpoint: Option<&Arc<Settings>>,
+) -> Result<Arc<Settings>, BackupError> {
+    let mut settings = Arc::clone(config.settings());
+    let mut has_commit = false;
+    if log.partitions(Topic::Changelog)?.is_some() {
+        let (commit, recorded) = block_on(effective_settings::<Store>(log, &settings, partition))?;
+        has_commit = commit.is_some();
+        settings = recorded.without_lineage().map_or(settings, Arc::new);
+    }
+    Ok(match of_checkpoint {
+        Some(older) if older.rules_version() < settings.rules_version() => {
+            older.without_lineage().map_or(settings, Arc::new)
+        }
+        // Nothing shows that the upgrade is finalized. If it is, the active switches to the current rules.
+        None if !has_commit => settings.at_format_level(PREVIOUS_FORMAT_LEVEL).unwrap_or(settings),
+        _ => settings,
+    })
 }
 
 fn checkpoint_folder(config: &Config) -> PathBuf {
