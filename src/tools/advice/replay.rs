@@ -139,10 +139,7 @@ impl Replay {
 
     /// Switches to the successor of the store's settings.
     pub fn change<H: Host>(&mut self, before: Offset, next: Arc<Settings>, host: &mut H) -> Result<(), H::Error> {
-        self.commit(host)?;
-        self.next_offset = before;
-        self.store.apply_change(next);
-        self.commit(host)?;
+        self.commit_edit(before, host, |store| store.apply_change(next))?;
         host.note_change(&self.store);
         self.raise_log_time(before, i64::MIN, host)
     }
@@ -154,11 +151,20 @@ impl Replay {
         host: &mut H,
         edit: impl FnOnce(&mut Store),
     ) -> Result<(), H::Error> {
+        self.commit_edit(before, host, edit)?;
+        self.raise_log_time(before, i64::MIN, host)
+    }
+
+    fn commit_edit<H: Host>(
+        &mut self,
+        before: Offset,
+        host: &mut H,
+        edit: impl FnOnce(&mut Store),
+    ) -> Result<(), H::Error> {
         self.commit(host)?;
         self.next_offset = before;
         edit(&mut self.store);
-        self.commit(host)?;
-        self.raise_log_time(before, i64::MIN, host)
+        self.commit(host)
     }
 
     /// Closes the windows of the selected devices that start before `until_ms`, because no more input follows.

@@ -159,7 +159,8 @@ impl Run<'_> {
 
     fn read(&mut self, source: Source<'_>) -> Result<Report, TryError> {
         let table_note = self.find_table()?;
-        let (settings, sections) = (Arc::clone(&self.settings), Arc::clone(&self.sections));
+        let settings = Arc::clone(&self.settings);
+        let sections = Arc::clone(&self.sections);
         let mut lookahead = settings.uses_log_time().then(Lookahead::default);
         let target = Target { input: &sections.input, settings: &settings };
         let layout = source.read(&sections, Some(target), |entry| {
@@ -218,7 +219,8 @@ impl Run<'_> {
             store.supply_table(self.table.clone().unwrap_or_default());
             Replay::new(store, Commits::WhenFull)
         });
-        let (next, collected) = (replay.next_offset(), &mut self.collected);
+        let next = replay.next_offset();
+        let collected = &mut self.collected;
         match entry {
             Entry::Fact(_, fact) => replay.fact(next, fact, collected),
             Entry::Settings { toml, line, .. } => {
@@ -244,8 +246,9 @@ impl Run<'_> {
                         account.add(store, id, &record);
                     }
                 };
-                let is_on_time = replay.store.settings().emit() == Emit::OnTime;
-                replay.commits = if is_on_time { Commits::EachRecord } else { Commits::WhenFull };
+                // After a panic, the earlier records of a batch are applied again, and would be explained again.
+                let is_single = replay.store.settings().emit() == Emit::OnTime || self.explanations.is_some();
+                replay.commits = if is_single { Commits::EachRecord } else { Commits::WhenFull };
                 match &mut self.explanations {
                     Some(out) => explain_record(replay, &record, collected, review, out)?,
                     None => replay.record_with(&record, collected, |store| {
@@ -285,7 +288,8 @@ fn explain_record(
     mut review: impl FnMut(&mut Store),
     out: &mut dyn Write,
 ) -> Result<(), TryError> {
-    let (id, offset) = (replay.store.partition(), record.offset);
+    let id = replay.store.partition();
+    let offset = record.offset;
     let mut written = Ok(());
     let mut print = |body: Option<u32>, text: String| {
         let body = body.map_or(String::new(), |body| format!(" body {body}"));

@@ -26,7 +26,8 @@ impl Host for Results {
 fn replay(commits: Commits, poisoned: i64) -> Results {
     let settings = "[input]\ntopic = 't'\ndevice = { from = 'key' }\ndedup = { by = 'header:id', keep = '1h' }\n[window]\nsize = '10s'";
     let store = Store::new(Arc::new(Settings::from_toml(settings).unwrap()), PartitionId(0));
-    let (mut replay, mut results) = (Replay::new(store, commits), Results::default());
+    let mut replay = Replay::new(store, commits);
+    let mut results = Results::default();
     for offset in 0..20 {
         let timestamp_ms = 1_700_000_000_000 + offset * 1000;
         if offset == 5 {
