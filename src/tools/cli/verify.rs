@@ -162,6 +162,7 @@ fn exit_code(error: &VerifyError) -> Exit {
         | VerifyError::Reseeding { .. }
         | VerifyError::NoStart { .. }
         | VerifyError::NotMigrated { .. }
+        | VerifyError::EndsBeforeStart { .. }
         | VerifyError::NoTable { .. }
         | VerifyError::Replaced { .. }
         | VerifyError::Changelog { .. }

@@ -221,7 +221,8 @@ impl Run<'_> {
         pass.read(self.config, input, coverage.start..coverage.end, &mut |event| self.note(event, coverage))?;
         let closed = self.report.windows;
         pass.close(&mut |event| self.note(event, coverage))?;
-        let (report, counters) = (&mut self.report, pass.replay.store.counters());
+        let report = &mut self.report;
+        let counters = pass.replay.store.counters();
         report.still_open += report.windows - closed;
         report.counted += counters.counted;
         report.late += counters.late;

@@ -159,6 +159,10 @@ pub enum VerifyError {
          with this version, or verify with the old one"
     )]
     NotMigrated { partition: PartitionId },
+    #[error(
+        "partition {partition} can be checked only from input offset {begin} on, but --to-offset is {end}. Repair: choose a later offset"
+    )]
+    EndsBeforeStart { partition: PartitionId, begin: Offset, end: Offset },
     /// The changelog begins with an empty state in the middle of the input, and nothing records why.
     #[error(
         "partition {partition} started with an empty state in the middle of its input, and no operation records why: {evidence}. \

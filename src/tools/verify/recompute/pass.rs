@@ -47,7 +47,8 @@ impl<'a> Pass<'a> {
         let Self { replay, schedule, options } = self;
         let stored = cluster::stored_schemas(config, replay.store.settings(), input)?;
         let host = &mut Selection { options, schemas: Some(SchemaSource::new(&config.schema_registry, stored)), sink };
-        let (mut table_reader, mut next) = (TableReader::new(input.log), offsets.start);
+        let mut table_reader = TableReader::new(input.log);
+        let mut next = offsets.start;
         let mut load = |id| tables::load(&mut table_reader, input.partition, id).map_err(RecomputeError::Table);
         input.try_read(offsets.start, offsets.end, |record| {
             schedule.advance(replay, record.offset, host, &mut load)?;

@@ -3,9 +3,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use hotspare_kafka::{Event as LogEvent, LogError, Reader, Record};
 use hotspare_machine::changelog::{Headers, Origin, PROGRESS_KEY};
+use hotspare_machine::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset};
 use hotspare_windows::changelog::Timestamps;
-use hotspare_windows::settings::Settings;
+use hotspare_windows::settings::{PREVIOUS_RULES_VERSION, Settings};
 
 use super::*;
 use crate::verify::reader::input_record;
@@ -83,6 +84,8 @@ struct Plant {
     topic: InputTopic,
     /// What the cluster records before these offsets.
     facts: Vec<(i64, TimeFact)>,
+    /// The offset before which the cluster has the rules of an older release.
+    migrated_at: Option<i64>,
 }
 
 #[async_trait]
@@ -140,8 +143,16 @@ impl Plant {
 
     /// Lets a cluster read the input from the first of these offsets on. At each of them, other settings begin.
     fn with_cluster(mut self, history: &[(i64, &str)]) -> Self {
-        let mut store = Store::new(settings(history[0].1), PartitionId(0));
+        let mut first = settings(history[0].1);
+        if self.migrated_at.is_some() {
+            first = Arc::new(first.without_lineage().unwrap().with_rules_version(PREVIOUS_RULES_VERSION - 1).unwrap());
+        }
+        let mut store = Store::new(first, PartitionId(0));
         for stored in self.input.0.iter().filter(|stored| stored.offset >= history[0].0) {
+            if self.migrated_at == Some(stored.offset) {
+                let change = StateMachine::plan_upgrade(&store, Offset(stored.offset)).unwrap().unwrap();
+                store.apply_change(change.settings.unwrap());
+            }
             if let Some((offset, more)) = history[1..].iter().find(|(offset, _)| *offset == stored.offset) {
                 store.apply_change(store.plan_reconfiguration(&settings(more), Offset(*offset)).unwrap());
             }
@@ -252,6 +263,16 @@ fn the_first_step_of_a_silent_meter_is_missed() {
     let plant = plant.with_cluster(&[(0, "[output.increase]")]).deleted(5);
     plant.assert_refuses(4, "do not reproduce 1 of the cluster's windows");
     assert_eq!(plant.recompute(3, "[output.increase]"), Ok(12));
+}
+
+#[test]
+fn a_range_that_older_rules_computed_needs_the_whole_input() {
+    let migrated = |first| Plant { migrated_at: Some(30), ..Plant::new(first) }.with_cluster(PLAIN);
+    assert_eq!(migrated(&[]).recompute(1, ""), Ok(12));
+    migrated(&[]).deleted(5).assert_refuses(1, "--allow-partial");
+    assert_eq!(migrated(&[]).deleted(5).recompute(3, ""), Ok(12));
+    // A clock that is years ahead does not matter once all the remaining input follows the migration.
+    assert_eq!(migrated(&[("c", 3_000_000, at(3_000_000))]).deleted(31).recompute(4, ""), Ok(12));
 }
 
 #[test]

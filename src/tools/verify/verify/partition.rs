@@ -201,6 +201,9 @@ impl<'a> Check<'a> {
             0
         };
         let mut begin = InitialState::of(start.as_ref());
+        if start.is_some() && self.options.to == Some(end) && end <= begin.next_input {
+            return Err(VerifyError::EndsBeforeStart { partition: self.partition, begin: begin.next_input, end });
+        }
         let clean = self.clean_run(start, end, changelog, &mut arrivals, &mut begin.open_windows)?;
         let reaches_newest = reaches_newest && !is_mid_timers(changelog, &clean, end < input_end);
         if against.output && reaches_newest && self.config.settings().emit() == Emit::Changes {
@@ -391,7 +394,8 @@ impl<'a> Check<'a> {
         let mut schedule = Schedule::recorded(&store, changelog);
         schedule.add_changes(store.settings(), settings);
         let mut replay = Replay::new(store, Commits::EachStep);
-        let (input, partition) = (self.reader(Topic::Input), self.partition);
+        let input = self.reader(Topic::Input);
+        let partition = self.partition;
         let mut load = |id| tables::load(&mut self.tables, partition, id);
         let mut clean = CleanRun {
             outputs: against.output.then_some(&mut self.outputs),
@@ -406,7 +410,8 @@ impl<'a> Check<'a> {
             schedule.advance(&mut replay, record.offset, &mut clean, &mut load)?;
             let is_audited = clean.is_checked && replay.store.settings().has_expiry();
             // The record's arrival and the log time before it, if log time has passed the arrival.
-            let (mut overdue, mut closed_early) = (None, Vec::new());
+            let mut overdue = None;
+            let mut closed_early = Vec::new();
             let input = input_record(record);
             replay.record_with(&input, &mut clean, |store| {
                 let log_time_ms = store.log_time_ms();

@@ -27,9 +27,9 @@ pub(super) struct Begin {
     commit_ms: Option<i64>,
     /// The records since this time are read.
     pub(super) published_ms: Option<i64>,
-    /// Dead letters up to this time predate a reset of the input offset, which may have reused their offsets, or today's rules.
+    /// Dead letters up to this time are not checked. A reset of the input may have reused their offsets, or older rules wrote them.
     restarted_ms: Option<i64>,
-    /// Records up to this time predate `hotspare state import`, `discard` or today's rules, and are not checked.
+    /// Outputs and events up to this time are not checked. They precede an import or a discard, or older rules may have written them.
     replaced_ms: Option<i64>,
     /// The receipts of the start state.
     receipts: Receipts,
