@@ -38,7 +38,10 @@ impl Webhook {
     }
 
     pub fn start_at(host: &str) -> Self {
-        let listener = TcpListener::bind((host, 0)).expect("a port");
+        Self::serve_on(TcpListener::bind((host, 0)).expect("a port"))
+    }
+
+    pub fn serve_on(listener: TcpListener) -> Self {
         let webhook = Self { address: listener.local_addr().expect("an address"), state: Arc::default() };
         let state = Arc::downgrade(&webhook.state);
         std::thread::spawn(move || {

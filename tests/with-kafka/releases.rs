@@ -57,10 +57,10 @@ fn the_data_of_b9935ba_opens_whole() {
 
 fn resume(release: Release) {
     if std::env::var("HOTSPARE_WRITE_FIXTURE").is_ok_and(|commits| commits.contains(release.commit)) {
-        release.write();
+        return release.write();
     }
     let broker = release.unpack();
-    let webhook = Webhook::start();
+    let webhook = release.webhook();
     let mut cluster = release.prepare(&broker, fixture::NAME, &release.changed_settings(), &webhook);
     std::fs::rename(broker.data_dir().join("data"), cluster.dir().join("hotspare-0/data")).expect("the data folder");
     cluster.nodes[0].start();
@@ -80,6 +80,10 @@ fn resume(release: Release) {
     }
     let report = cluster.wait_clean();
     assert_eq!(report.partitions[0].migrated_at.is_some(), release.level < PREVIOUS_FORMAT_LEVEL);
+    if report.partitions[0].migrated_at.is_some() {
+        let (is_done, output) = run(&cluster, &program(), &["verify", "--to-offset", "1"]);
+        assert!(!is_done && output.contains("can be checked only from input offset"), "{output}");
+    }
     assert_eq!(format_level(&cluster), Some(PREVIOUS_FORMAT_LEVEL));
     wait_for_rules(&mut cluster, PREVIOUS_RULES_VERSION);
 
@@ -156,10 +160,7 @@ fn check_alarms(release: Release, cluster: &mut TestCluster<'_>, webhook: &Webho
         let mut delivered = cluster.wait_until("the events are delivered", WITHIN, |_| {
             Some(of_rule(webhook.events(), "high")).filter(|all| expected[1..].iter().all(|event| all.contains(event)))
         });
-        // The release has delivered only the first event. But this webhook has a new URL, so it gets that alarm if it is still open.
-        if let Some(resent) = delivered.iter().take_while(|it| **it != expected[2]).position(|it| *it == expected[0]) {
-            delivered.remove(resent);
-        }
+        // The release has delivered the first event, so it is not sent again.
         delivered.sort_by_key(|event| *event == expected[2]);
         assert_eq!(delivered, expected[1..]);
         cluster.wait_until("the new rule covers the device that has not sent since", WITHIN, |it| {

@@ -9,6 +9,7 @@
 //! 5. A `silent` rule is added. The node is killed after the first commit of that change.
 //! 6. More readings arrive, one of them for the forgotten window of `gone`. `hot` returns to normal.
 
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::records::Rec;
 use hotspare_harness::webhook::{Reply, Webhook};
-use hotspare_harness::{WITHIN, release};
+use hotspare_harness::{WITHIN, release, wait_until};
 use hotspare_os::wall_clock_ms;
 use serde_json::json;
 
@@ -106,6 +107,12 @@ impl Release {
         cluster
     }
 
+    /// A stored delivery position belongs to one URL, so the address is fixed. Another test run may hold it for a while.
+    pub(super) fn webhook(self) -> Webhook {
+        let address = format!("127.0.1.{}:9300", self.level);
+        Webhook::serve_on(wait_until("the webhook's address is free", WITHIN, || TcpListener::bind(&address).ok()))
+    }
+
     fn archive(self) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/data/releases/{}.tar.gz", self.commit))
     }
@@ -121,7 +128,7 @@ impl Release {
     pub(super) fn write(self) {
         let program = release(self.commit).expect("the released program");
         let broker = Broker::start(&KEEP_ALL);
-        let webhook = Webhook::start();
+        let webhook = self.webhook();
         let mut cluster = self.prepare(&broker, NAME, &self.settings(), &webhook);
         let changed = self.prepare(&broker, NAME, &self.changed_settings(), &webhook);
         let succeed = |cluster: &TestCluster<'_>, arguments: &[&str]| {
