@@ -3,14 +3,13 @@
 use std::cell::OnceCell;
 
 use csv::StringRecord;
-use encoding_rs::X_USER_DEFINED;
 use hotspare_types::sensors::device_table::TABLE_BYTES_MAX;
 use hotspare_types::text_file;
 use hotspare_windows::devices::{Cell, Column, Schema};
 
 use crate::cells::{self, ESCAPED, shown};
 use crate::export::ExportMark;
-use crate::header::{Header, LINE_BYTES_MAX, is_unknown, reader};
+use crate::header::{Header, LINE_BYTES_MAX, UNKNOWN, reader};
 use crate::quotes;
 use crate::spreadsheet;
 
@@ -46,20 +45,21 @@ fn width(record: &StringRecord) -> usize {
     record.len() - record.iter().rev().take_while(|cell| content(cell).is_empty()).count()
 }
 
-/// Returns the text, and whether its encoding is unknown.
+/// Returns the text, and whether its bytes above ASCII had to be replaced.
 fn decode(bytes: Vec<u8>) -> Result<(String, bool), String> {
-    let bytes = match String::from_utf8(text_file::decode(bytes).map_err(|error| error.to_string())?) {
+    let mut bytes = match String::from_utf8(text_file::decode(bytes).map_err(|error| error.to_string())?) {
         Ok(text) => return Ok((text, false)),
         Err(error) => error.into_bytes(),
     };
     if bytes.contains(&0) {
         return Err(format!("the file is binary, or UTF-16 without a byte order mark. {SAVE_AS_UTF_8}"));
     }
-    Ok((X_USER_DEFINED.decode_without_bom_handling(&bytes).0.into_owned(), true))
+    bytes.iter_mut().filter(|byte| !byte.is_ascii()).for_each(|byte| *byte = UNKNOWN as u8);
+    Ok((String::from_utf8(bytes).map_err(|error| error.to_string())?, true))
 }
 
 fn readable(text: &str) -> String {
-    text.replace(is_unknown, "?")
+    text.replace(UNKNOWN, "?")
 }
 
 fn ambiguous(text: &str) -> String {
@@ -92,7 +92,7 @@ impl<'a> TableFile<'a> {
             return Err("the file is empty. Repair: check the program that has written it".to_owned());
         };
         let Some(header) = Header::find(&text, schema) else {
-            if let Some(position) = text.find(is_unknown).filter(|_| is_ascii_only && !schema.key.is_ascii()) {
+            if let Some(position) = text.find(UNKNOWN).filter(|_| is_ascii_only && !schema.key.is_ascii()) {
                 return Err(format!("line {}: {}", line_at(&text, position), ambiguous(&schema.key)));
             }
             return Err(format!(
@@ -186,7 +186,7 @@ impl<'a> TableFile<'a> {
         }
         let mut used = [key].into_iter().chain(columns.iter().map(|(index, _)| index)).map(|index| &record[*index]);
         if self.is_ascii_only
-            && let Some(text) = used.find(|text| text.contains(is_unknown))
+            && let Some(text) = used.find(|text| text.contains(UNKNOWN))
         {
             return Err(ambiguous(text));
         }

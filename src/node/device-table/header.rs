@@ -7,12 +7,9 @@ use hotspare_windows::devices::{Column, Schema, is_same_header, simplified_name}
 
 /// The header must begin within this many bytes, and no line may be longer.
 pub(crate) const LINE_BYTES_MAX: usize = 64 << 10;
+/// Stands for each byte above ASCII in a file of unknown encoding. It is the control character "substitute".
+pub(crate) const UNKNOWN: char = '\u{1a}';
 const DELIMITERS: [u8; 4] = *b",;\t|";
-
-/// Whether this is a byte above ASCII in a file of unknown encoding, as [`encoding_rs::X_USER_DEFINED`] decodes it.
-pub(crate) fn is_unknown(char: char) -> bool {
-    matches!(char, '\u{f780}'..='\u{f7ff}')
-}
 
 pub(crate) struct Header<'a> {
     pub(crate) delimiter: u8,
@@ -72,7 +69,7 @@ impl<'a> Header<'a> {
                 .any(|cell| is_same_header(cell, header) || simplified_name(cell) == simplified_name(name));
             !header.is_ascii() && !is_found
         });
-        let mut unknown = self.names.iter().filter(|cell| cell.contains(is_unknown));
+        let mut unknown = self.names.iter().filter(|cell| cell.contains(UNKNOWN));
         let resembles =
             |cell: &str, column: &Column| !self.has(column) && simplified_name(cell) == simplified_name(&column.name);
         unknown.find(|cell| has_foreign_header || schema.columns.iter().any(|column| resembles(cell, column)))
@@ -82,7 +79,7 @@ impl<'a> Header<'a> {
 /// The cells with the header that the settings give a column, or else those with its name, as in an export.
 fn indexes_of(names: &StringRecord, name: &str, schema: &Schema) -> Vec<usize> {
     let select = |is_wanted: &dyn Fn(&str) -> bool| {
-        let known = names.iter().enumerate().filter(|(_, cell)| !cell.contains(is_unknown));
+        let known = names.iter().enumerate().filter(|(_, cell)| !cell.contains(UNKNOWN));
         Vec::from_iter(known.filter(|(_, cell)| is_wanted(cell)).map(|(index, _)| index))
     };
     let declared =
