@@ -160,7 +160,7 @@ pub enum VerifyError {
     )]
     NotMigrated { partition: PartitionId },
     #[error(
-        "partition {partition} can be checked only from input offset {begin} on, but --to-offset is {end}. Repair: choose a later offset"
+        "partition {partition} can be checked only from input offset {begin} on, but --to-offset is {end}. Repair: choose a later offset, or another --partition"
     )]
     EndsBeforeStart { partition: PartitionId, begin: Offset, end: Offset },
     /// The changelog begins with an empty state in the middle of the input, and nothing records why.

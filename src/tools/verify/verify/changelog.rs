@@ -55,6 +55,8 @@ pub(super) struct Changelog {
     pub(super) restarted_ms: Option<i64>,
     /// The time in milliseconds of the oldest remaining commit since the last reseed.
     pub(super) reseeded_ms: Option<i64>,
+    /// Whether that reseed may have brought back the state of an older release. Compaction can remove the commit that shows it.
+    pub(super) may_have_reseeded_older: bool,
     pub(super) commits_ahead: CommitsAhead,
     /// Findings about consecutive progress records that are inconsistent with each other.
     pub(super) findings: Findings,
@@ -84,6 +86,7 @@ impl Changelog {
             first_epoch: None,
             restarted_ms: None,
             reseeded_ms: None,
+            may_have_reseeded_older: false,
             commits_ahead: CommitsAhead::default(),
             findings: Findings::default(),
             replayable_hashes: settings.replayable_lineage().map(|settings| settings.hash()).collect(),
@@ -153,13 +156,15 @@ impl Changelog {
         if origin.begun_anew_at != self.origin.begun_anew_at {
             self.restarted_ms = (origin.begun_anew_at > 0).then_some(at_ms);
         }
+        let is_replayable = self.replayable_hashes.contains(&progress.semantics_hash);
         if origin.reseeded_at > self.origin.reseeded_at {
             // A reseed replaces everything before it, possibly with an older state.
             self.reseeded_ms = Some(at_ms);
+            self.may_have_reseeded_older = !is_replayable || progress.commit > origin.reseeded_at;
             self.findings = Findings::default();
             self.complete_commits.retain(|commit| commit.next_input < progress.next_input_offset);
         }
-        if self.replayable_hashes.contains(&progress.semantics_hash) {
+        if is_replayable {
             self.complete_commits.extend(CompleteCommit::of(&self.store, progress, Offset(offset.0 + 1), at_ms));
         }
         self.origin = origin;

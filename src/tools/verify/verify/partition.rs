@@ -201,7 +201,7 @@ impl<'a> Check<'a> {
             0
         };
         let mut begin = InitialState::of(start.as_ref());
-        if start.is_some() && self.options.to == Some(end) && end <= begin.next_input {
+        if self.options.to == Some(end) && self.config.settings().migration().is_some_and(|it| end <= it.offset) {
             return Err(VerifyError::EndsBeforeStart { partition: self.partition, begin: begin.next_input, end });
         }
         let clean = self.clean_run(start, end, changelog, &mut arrivals, &mut begin.open_windows)?;

@@ -64,8 +64,10 @@ impl Check<'_> {
         // back to the state's log time to find those results.
         let published_ms = changelog.reseeded_ms.map_or(*at_ms, |_| store.log_time_ms().min(*at_ms));
         // The reseed may have brought back a state of an older release, whose rules had already published what the replay computes.
-        let is_migrated = self.config.settings().migration().is_some();
-        let older_rules_ms = changelog.reseeded_ms.filter(|reseeded_ms| is_migrated && reseeded_ms <= at_ms);
+        let is_replaying = receipts.output.as_ref().is_some_and(|receipt| receipt.ahead_from.is_some());
+        let has_older_results =
+            self.config.settings().migration().is_some() && (changelog.may_have_reseeded_older || is_replaying);
+        let older_rules_ms = changelog.reseeded_ms.filter(|reseeded_ms| has_older_results && reseeded_ms <= at_ms);
         let restarted_ms = changelog.restarted_ms.min(Some(*at_ms)).max(older_rules_ms);
         let follows_reseed = changelog.reseeded_ms < Some(*at_ms)
             && store.progress().is_some_and(|it| it.commit > changelog.origin.reseeded_at);
