@@ -67,6 +67,12 @@ pub struct NodeReport {
     /// The value of `input.retired` in effect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired_topics: Vec<String>,
+    /// From the Raft leader: how many partitions the cluster had when it last found no moved device to release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settled_partitions: Option<u32>,
+    /// The lines that would give the cluster the defaults of a new one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lacking_defaults: Vec<String>,
     /// Whether Kafka answers this node.
     pub kafka_ok: bool,
     /// Milliseconds since Kafka last answered this node.

@@ -97,7 +97,7 @@ impl View {
         self.nodes.iter().filter(|node| node.state == Liveness::Live)
     }
 
-    pub(crate) fn live_reports(&self) -> impl Iterator<Item = &NodeReport> + Clone {
+    pub fn live_reports(&self) -> impl Iterator<Item = &NodeReport> + Clone {
         self.live_nodes().filter_map(|node| node.report.as_ref())
     }
 

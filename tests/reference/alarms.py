@@ -275,9 +275,11 @@ class Alarms:
                 yield wait_end(self.unreadable, arrival_ms, _duration_end(subject, rule) - time_ms), subject, rule
         longest_ms = max(max(rule.silent_ms, rule.for_ms, rule.clear_for_ms) for rule in self.config.alarms)
         kept_ms = self.config.windows[0].retention_ms or 0
+        if subject.open and not kept_ms and self.config.input.alarm_retention_ms is None:
+            return
         is_waiting = any(it.kind() == "readings" and it.name in subject.durations for it in self.config.alarms)
         if not kept_ms or subject.raised or subject.excluded or subject.admitted or is_waiting or subject.latest:
-            kept_ms += self.config.input.alarm_retention_ms + longest_ms
+            kept_ms += (self.config.input.alarm_retention_ms or 30 * 86_400_000) + longest_ms
         yield wait_end(self.outages, subject.last_sign(), kept_ms), subject, None
 
     def change(self, config: Config, log_time_ms: int, known: list[tuple[int, bytes, str, Labels]]) -> None:

@@ -39,6 +39,10 @@ def breaks(config: Config, metric: str) -> list[int]:
 
 
 def _continued(old: WindowRule, new: WindowRule, newest_ms: float) -> WindowRule:
+    if "grace" in new.omitted and old.grace_ms == 0:
+        new = replace(new, grace_ms=0)
+    if "idle_close" in new.omitted and old.idle_close_ms is None:
+        new = replace(new, idle_close_ms=None)
     has_other_grace = old.grace_ms != new.grace_ms and newest_ms > float("-inf")
     before = old.before + [(newest_ms, old)] if has_other_grace else old.before
     return replace(new, since=old.since, before=before)

@@ -87,7 +87,7 @@ class Input:
     max_name_bytes: int
     max_readings: int
     max_series: int
-    alarm_retention_ms: int
+    alarm_retention_ms: int | None
     dedup_by: str  # none, id, header, reading
     dedup_source: str | None
     dedup_keep_ms: int
@@ -116,7 +116,7 @@ def read(table):
         "labels": _labels(table, format_name),
         "senml_split": _senml_split(table.table("senml")) if format_name == "senml" else "base",
         **_limits(table.table("limits")),
-        "alarm_retention_ms": table.duration("alarm_retention", "30d"),
+        "alarm_retention_ms": table.duration("alarm_retention", None),
         **_dedup(table.table("dedup")),
     }
     table.finish()

@@ -209,5 +209,9 @@ class Series:
         windows = [window for definition in self.definitions for window in definition.windows.values()]
         return max([self.watermark] + [reading.time_ms for window in windows for reading in window.readings])
 
+    def own_time(self) -> float:
+        """At the time when the series was last active."""
+        return self.newest_time() if self.newest_time() <= self.active_ms else self.watermark
+
     def newest_end(self):
         return max(definition.newest_end() for definition in self.definitions)

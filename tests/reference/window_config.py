@@ -7,6 +7,8 @@ from tables import BadConfig, Table, is_unique
 
 MAX_WINDOWS = 16
 MAX_FILLED = 20_000
+DEFAULT_GRACE_MS = 300_000
+DEFAULT_IDLE_CLOSE_MS = 35 * 86_400_000
 
 
 @dataclass
@@ -25,6 +27,7 @@ class WindowRule:
     starts_ms: tuple[int, ...] = (0,)  # after local midnight
     closes_early: bool = False
     fill_ms: int | None = None
+    omitted: frozenset[str] = frozenset()  # of grace and idle_close
     since: float = float("-inf")  # its windows begin after this time
     before: list = field(default_factory=list)  # (newest time, rule) of each earlier grace
 
@@ -52,6 +55,7 @@ def _starts(table: Table, most: int) -> tuple[int, ...]:
 
 
 def _rule(table):
+    omitted = frozenset(key for key in ("grace", "idle_close") if key not in table.content)
     kind = table.take("kind", "tumbling", ["tumbling", "hopping", "session", "calendar"])
     rule = WindowRule(
         name=table.take("name"),
@@ -73,6 +77,11 @@ def _rule(table):
     if rule.idle_close_ms and kind != "session" and not rule.closes_early:
         rule.fill_ms = table.duration("fill", None)
     table.finish()
+    rule.omitted = omitted
+    if "grace" in omitted:
+        rule.grace_ms = min(DEFAULT_GRACE_MS, 5 * (rule.advance_ms or rule.size_ms or DEFAULT_GRACE_MS))
+    if "idle_close" in omitted and rule.retention_ms is None:
+        rule.idle_close_ms = DEFAULT_IDLE_CLOSE_MS
     step_ms = rule.advance_ms or rule.size_ms or (3_600_000 if rule.unit == "hour" else 86_400_000)
     if rule.fill_ms and rule.fill_ms // step_ms * len(rule.starts_ms) > MAX_FILLED:
         table.refuse(f"fill spans more than {MAX_FILLED} windows")

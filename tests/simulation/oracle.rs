@@ -47,7 +47,8 @@ impl Oracle {
         // A short retention would forget the devices before they count as offline.
         let has_alarms = random.random_bool(0.7) && settings.iter().all(|settings| settings.retention_ms.is_none());
         let rules = if has_alarms { alarms::RULES } else { "" };
-        let configs = settings.iter().map(|it| format!("[input]\ntopic = \"t\"\n{}{rules}", it.toml())).collect();
+        let configs =
+            settings.iter().map(|it| format!("[input]\ntopic = \"t\"\n{}{rules}", it.toml_for_batches())).collect();
         let mut ledger = Ledger::new(settings);
         ledger.alarms = has_alarms.then(Default::default);
         let (fleet, next_offsets) = (Fleet::new(seed, partitions, BEGIN_MS), vec![[0; 2]; partitions as usize]);

@@ -75,19 +75,23 @@ impl Producers {
             }
             return;
         };
-        for reading in self.gateway.pass(oracle.fleet.due(now_ms), kafka, &self.inputs, self.partitions) {
-            if self.end(kafka, reading.partition).is_none() {
+        let due = self.gateway.pass(oracle.fleet.due(now_ms), kafka, &self.inputs, self.partitions);
+        for readings in Reading::records(&due) {
+            let partition = readings[0].partition;
+            if self.end(kafka, partition).is_none() {
                 continue;
             }
             self.sent += 1;
-            // A device repeats a reading whose transaction was aborted.
-            while !self.send(kafka, record(&reading)) {
+            // A device repeats a record whose transaction was aborted.
+            while !self.send(kafka, record(readings)) {
                 self.sent += 1;
             }
-            let offset = self.last_offset(kafka, reading.partition);
-            tracing::debug!(?reading, offset, "sent");
-            let outages_ms = self.gateway.outage_ms(reading.partition, self.is_append_time);
-            oracle.ledger.record(Sent { reading, arrival_ms: now_ms..=now_ms, offset, outages_ms });
+            let offset = self.last_offset(kafka, partition);
+            tracing::debug!(?readings, offset, "sent");
+            let outages_ms = self.gateway.outage_ms(partition, self.is_append_time);
+            for reading in readings.iter().cloned() {
+                oracle.ledger.record(Sent { reading, arrival_ms: now_ms..=now_ms, offset, outages_ms });
+            }
         }
         self.oracle = Some(oracle);
         if self.gateway.is_blocked(0, now_ms) && self.gateway.is_blocked(1, now_ms) {
@@ -131,7 +135,7 @@ impl Producers {
             }
             let (topic, number) = self.inputs.of(partition);
             let strays = Reading::strays(partition, kafka.now_ms(), offset_ms, count);
-            let records: Vec<_> = strays.map(|reading| record(&reading).1).collect();
+            let records: Vec<_> = strays.map(|reading| record(&[reading]).1).collect();
             kafka.append(topic, number, &records).expect("a default topic accepts the timestamps");
         }
     }
@@ -153,7 +157,9 @@ impl Producers {
     }
 }
 
-fn record(reading: &Reading) -> (u32, NewRecord) {
-    let (key, value) = (Some(reading.device.clone().into()), Some(reading.json().into()));
-    (reading.partition, NewRecord { timestamp_ms: reading.time_ms, key, value, headers: Vec::new() })
+fn record(readings: &[Reading]) -> (u32, NewRecord) {
+    let newest = readings.last().expect("a record has a reading");
+    let key = Some(newest.device.clone().into());
+    let value = Some(Reading::batch_json(readings).into());
+    (newest.partition, NewRecord { timestamp_ms: newest.time_ms, key, value, headers: Vec::new() })
 }

@@ -2,6 +2,7 @@
 
 mod alarms;
 mod dead_letters;
+mod defaults;
 mod delivery;
 mod devices;
 mod input;

@@ -206,7 +206,8 @@ fn an_active_whose_commit_hangs_while_others_commit_is_replaced_as_stalled_with_
 
 #[test]
 fn partitions_added_to_the_input_are_named_and_refused_and_the_others_go_on() {
-    let mut cluster = plan(Broker::shared(), 2, "[topics]\ncheck_interval = \"1s\"").start();
+    let mut cluster =
+        plan(Broker::shared(), 2, "input.adopt_automatically = false\n[topics]\ncheck_interval = \"1s\"").start();
     let mut workload = Workload::new(64, 2);
     cluster.feed_until(&mut workload, "all have an active", |cluster| all_active(cluster));
     cluster.broker.add_partitions(&cluster.topic, 3);

@@ -200,6 +200,38 @@ fn an_empty_partition_below_the_newest_format_level_starts_with_the_previous_rul
     assert!(verified.as_ref().is_ok_and(|output| output.status.success()), "{verified:?}");
 }
 
+#[test]
+fn an_upgraded_cluster_keeps_the_grace_that_its_file_omits() {
+    let Some(old) = release("b9935ba") else { return };
+    let dir = tempfile::tempdir().expect("a folder");
+    let (tokens, token) = tokens(dir.path());
+    let mut cluster =
+        TestCluster::of(Broker::shared(), 1, 1).config(&format!("auth.tokens_file = {tokens:?}")).prepare();
+    cluster.nodes[0] = cluster.nodes[0].run_by(&old);
+    cluster.nodes[0].start();
+    cluster.wait_until("the first commit", WITHIN, |it| it.nodes[0].is_active(0).then(|| it.progress(0).pop())?);
+    cluster.nodes[0].kill9();
+    cluster.nodes[0] = cluster.nodes[0].run_by(&hotspare_harness::program());
+    cluster.nodes[0].start();
+    finalize(&mut cluster, &token);
+    let config = |cluster: &TestCluster<'_>, arguments: &[&str]| {
+        let mut command = Command::new(hotspare_harness::program());
+        command.arg("config").args(arguments).arg("--config").arg(&cluster.nodes[0].config);
+        command.env("HOTSPARE_SERVER", format!("http://{}", cluster.nodes[0].http)).env("HOTSPARE_TOKEN_FILE", &token);
+        let output = command.output().expect("the command runs");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).expect("text")
+    };
+    assert!(config(&cluster, &["diff"]).contains("the same settings"));
+    assert_eq!(cluster.nodes[0].status().expect("a status")["nodes"][0]["config"], "same");
+    let (_, status) = upgrade(&cluster, &token, &["status"]);
+    assert!(status.contains("grace = \"50s\" in [window]") && status.contains("idle_close = \"35d\""), "{status}");
+
+    config(&cluster, &["apply", "--set", "window.idle_close=35d", "--wait", "90s"]);
+    let shown = config(&cluster, &["show"]);
+    assert!(shown.contains("grace = \"0s\"") && shown.contains("idle_close = \"35d\""), "{shown}");
+}
+
 /// Raises the format level, and waits until each partition has recorded the offset of its new rules. Restarts nodes that die.
 fn finalize(cluster: &mut TestCluster<'_>, token: &Path) {
     cluster.wait_until("all partitions have the newest rules", WITHIN, |cluster| {

@@ -29,8 +29,9 @@ fn start_node(kafka: &Arc<Mutex<Kafka>>, seed: u64, trouble_permille: u32) -> No
     Node::start(kafka, defaults(), seed, trouble_permille)
 }
 
+/// Each series has one entry, its open window.
 fn defaults() -> Settings {
-    Settings::from_toml("[input]\ntopic = \"readings\"\n").expect("the defaults")
+    Settings::from_toml("[input]\ntopic = 'readings'\n[window]\ngrace = '0s'\nidle_close = 'off'\n").expect("settings")
 }
 
 /// Appends readings of five devices, each reporting every ten minutes. Some readings are late.
@@ -304,7 +305,7 @@ fn a_forged_offset_beyond_the_input_is_refused_with_both_numbers() {
 #[test]
 fn commit_limits_hold_after_each_record_and_within_a_large_one() {
     let kafka = broker();
-    let settings = "[input]\ntopic = 'readings'\n[window]\nsize = '1s'\ngrace = '3h'";
+    let settings = "[input]\ntopic = 'readings'\n[window]\nsize = '1s'\ngrace = '3h'\nidle_close = 'off'";
     let node = Node::start(&kafka, Settings::from_toml(settings).unwrap(), 0, 0);
     let record = |second: i64| {
         let ts = BEGIN_MS - 86_400_000 + second * 1000;

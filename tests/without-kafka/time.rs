@@ -3,6 +3,7 @@
 mod clocks;
 mod counters;
 mod days;
+mod defaults;
 mod fleets;
 mod labels;
 mod partition;

@@ -14,11 +14,11 @@ spec:
         operations: [Read, DescribeConfigs]
       # Add Create to these three if config.topics.create is true and the topics below are not here.
       - resource: {type: topic, name: plant-changelog}
-        operations: [Read, Write, DescribeConfigs]
+        operations: [Read, Write, Alter, DescribeConfigs]
       - resource: {type: topic, name: plant-windows}
-        operations: [Read, Write, DescribeConfigs]
+        operations: [Read, Write, Alter, DescribeConfigs]
       - resource: {type: topic, name: plant-dead-letters}
-        operations: [Read, Write, DescribeConfigs]
+        operations: [Read, Write, Alter, DescribeConfigs]
       # With [[alarm]] rules, add the same for plant-alarms, and a topic like plant-windows.
       # With [devices], add the same for plant-devices, and a compacted topic with one partition.
       - resource: {type: transactionalId, name: plant-, patternType: prefix}

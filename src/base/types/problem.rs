@@ -82,6 +82,7 @@ problems! {
     DevicesMissing: Degraded, "hotsparedevicesmissing";
     LabelFailing: Degraded, "hotsparealarmrulefailing";
     CounterStaysLow: Degraded, "a-counter-stays-low";
+    WindowsPartial: Degraded, "the-first-windows-are-partial";
     InputSilent: Degraded, "hotspareinputsilent";
     AlarmRuleFailing: Degraded, "hotsparealarmrulefailing";
     MetricsMissing: Degraded, "a-rule-lacks-a-metric";

@@ -77,6 +77,9 @@ pub struct ReplicaReport {
     /// The version of the device table in force, if the partition has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub devices_version: Option<u64>,
+    /// Set if the cluster has started on an input whose oldest records were deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cut_input: Option<crate::sensors::CutInput>,
     /// Why the replica is blocked or its promotion failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,

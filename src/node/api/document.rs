@@ -127,6 +127,9 @@ pub struct StatusDoc {
     /// The highest format level that nodes may write; 0 if not reported. `hotspare upgrade finalize` raises it.
     #[serde(default)]
     pub format_level: u32,
+    /// The lines that the configuration needs to give this cluster the `grace` and `idle_close` of a new one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lacking_defaults: Vec<String>,
     /// Ids of the Raft voters.
     pub voters: Vec<NodeId>,
     /// All nodes.

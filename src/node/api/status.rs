@@ -92,6 +92,7 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         applied_index: view.applied_index,
         committed_index: view.committed_index,
         format_level: view.format_level,
+        lacking_defaults: view.live_reports().map(|it| &it.lacking_defaults).max().cloned().unwrap_or_default(),
         voters: view.voters.clone(),
         nodes,
         partitions,

@@ -4,6 +4,7 @@ mod kafka_contact;
 pub(crate) mod readiness;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_api::health::ProbeInput;
@@ -17,6 +18,8 @@ use hotspare_types::{PartitionId, Problem, ProblemReport};
 use self::kafka_contact::KafkaContact;
 pub use self::readiness::ReadyLimits;
 use self::readiness::{Readiness, lags};
+use hotspare_windows::settings::Settings;
+
 use crate::replication::ReplicaStatus;
 
 /// A ready node stays ready for this long with a bad link to a peer or to Kafka.
@@ -38,6 +41,7 @@ struct ProcessState {
     kafka: KafkaContact,
     topics: Option<String>,
     config: LoadedConfig,
+    file_settings: Option<FileSettings>,
     leader_seen: bool,
     /// Whether the node has once been counted while it had contact with all running members.
     was_connected: bool,
@@ -51,11 +55,18 @@ struct ProcessState {
     state_bytes_max: u64,
 }
 
+/// The settings that determine results, from the last valid load of the configuration.
+#[derive(Debug)]
+struct FileSettings {
+    written: Arc<Settings>,
+    /// What they mean beside the cluster's settings of this hash.
+    meant: Option<(u64, Arc<Settings>)>,
+    lacking_defaults: Vec<String>,
+}
+
 /// What the last load of the node's configuration has found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LoadedConfig {
-    /// The hash of `[input]`, `[window]`, `[output]` and `[[alarm]]` at the last valid load.
-    pub(crate) settings_hash: u64,
     /// The changed keys that take effect at a restart.
     pub(crate) restart_keys: BTreeSet<String>,
     /// Why the node could not start again.
@@ -116,6 +127,7 @@ impl Default for Health {
             kafka: KafkaContact::new(Instant::now()),
             topics: None,
             config: LoadedConfig::default(),
+            file_settings: None,
             leader_seen: false,
             was_connected: false,
             peers: Obstacle::default(),
@@ -182,6 +194,34 @@ impl Health {
 
     pub(crate) fn config(&self) -> LoadedConfig {
         self.lock().config.clone()
+    }
+
+    /// Returns whether their values have changed.
+    pub(crate) fn set_file_settings(&self, written: &Arc<Settings>) -> bool {
+        let known = &mut self.lock().file_settings;
+        let is_changed = known.as_ref().is_some_and(|known| !known.written.is_written_like(written));
+        if is_changed || known.is_none() {
+            *known = Some(FileSettings { written: Arc::clone(written), meant: None, lacking_defaults: Vec::new() });
+        }
+        is_changed
+    }
+
+    /// The settings of the file, as they apply to the cluster. Without `in_force`, this takes the last that it was given.
+    pub(crate) fn file_settings(&self, in_force: Option<&Settings>) -> Option<Arc<Settings>> {
+        let mut state = self.lock();
+        let FileSettings { written, meant, lacking_defaults } = state.file_settings.as_mut()?;
+        if let Some(cluster) = in_force
+            && meant.as_ref().is_none_or(|(hash, _)| *hash != cluster.settings_hash())
+        {
+            *meant = Some((cluster.settings_hash(), written.beside(cluster)));
+            *lacking_defaults = written.defaults_lacking_in(cluster);
+        }
+        Some(Arc::clone(meant.as_ref().map_or(written, |(_, settings)| settings)))
+    }
+
+    /// As of the last call of [`Self::file_settings`].
+    pub(crate) fn lacking_defaults(&self) -> Vec<String> {
+        self.lock().file_settings.as_ref().map(|file| file.lacking_defaults.clone()).unwrap_or_default()
     }
 
     pub(crate) fn set_config(&self, config: LoadedConfig) {

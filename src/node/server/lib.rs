@@ -44,7 +44,7 @@ mod supervisor;
 mod traces;
 mod watch;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -65,7 +65,7 @@ use hotspare_os::failpoints::VersionOverride;
 use hotspare_os::services;
 use hotspare_os::sync::Mutex;
 use hotspare_replica::checkpoint::CheckpointServer;
-use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem, ReplicaReport, Role};
+use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem, ProblemReport, ReplicaReport, Role};
 pub use process::run_process;
 use supervisor::{Supervisor, SupervisorOptions};
 use tokio::signal::unix::{SignalKind, signal};
@@ -73,9 +73,10 @@ use tokio::sync::watch::{Receiver, Sender, channel};
 use tokio::task::JoinHandle;
 use watch::inputs::{InputFindings, InputWatch, SharedFindings};
 use watch::kafka::KafkaWatch;
+use watch::moves::SettledPartitions;
 
 use crate::device_table::NodeTable;
-use crate::health::{Health, LoadedConfig};
+use crate::health::Health;
 use crate::http::{App, Auth};
 use crate::replication::Statuses;
 
@@ -115,6 +116,8 @@ struct Reporter {
     log: Arc<dyn Log>,
     watch: Arc<KafkaWatch>,
     inputs: SharedFindings,
+    adoption_problem: Arc<Mutex<Option<ProblemReport>>>,
+    settled_partitions: SettledPartitions,
     readings: Arc<Mutex<RecentReadings>>,
     health: Arc<Health>,
     config_hash: u64,
@@ -130,7 +133,7 @@ impl Replicas for Reporter {
     fn report(&self) -> NodeReport {
         let mut replicas = Vec::new();
         let mut limits = Vec::new();
-        let mut in_force = BTreeSet::new();
+        let mut in_force = BTreeMap::new();
         let mut disk_failed: Option<String> = None;
         let mut sizes = capacity::Sizes::default();
         let mut blocked = Vec::new();
@@ -140,6 +143,7 @@ impl Replicas for Reporter {
             replicas.push(ReplicaReport {
                 open_alarms: status.stats.open_alarms(),
                 devices_version: status.stats.table.map(|table| table.version),
+                cut_input: status.stats.settings.as_ref().and_then(|settings| settings.cut_input()),
                 ..status.report(partition, now)
             });
             if status.role == Role::Active
@@ -147,7 +151,7 @@ impl Replicas for Reporter {
             {
                 limits.push((partition, limit));
             }
-            in_force.extend(status.settings_hash);
+            in_force.extend(status.stats.settings.clone().map(|settings| (settings.settings_hash(), settings)));
             if disk_failed.is_none() {
                 disk_failed.clone_from(&status.checkpoint_problem);
             }
@@ -163,8 +167,10 @@ impl Replicas for Reporter {
         self.statuses.set_free_bytes(sizes.free_bytes());
         let machine = &self.config.node.machine;
         let loaded = self.health.config();
-        let configured_hash = loaded.settings_hash;
-        let settings_differ = in_force.iter().any(|hash| *hash != configured_hash);
+        let configured = self.health.file_settings(in_force.values().next().map(Arc::as_ref));
+        let configured = configured.as_ref().unwrap_or(self.config.settings());
+        let configured_hash = configured.settings_hash();
+        let settings_differ = in_force.values().any(|settings| !settings.has_same_values(configured));
         let inputs = self.inputs.lock().clone();
         let inputs =
             inputs.unwrap_or_else(|| InputFindings { partitions: self.watch.partitions(), ..InputFindings::default() });
@@ -177,6 +183,7 @@ impl Replicas for Reporter {
                     sizes.skipped_checkpoints,
                 ),
                 inputs.warnings,
+                Vec::from_iter(self.adoption_problem.lock().clone()),
                 Vec::from_iter(watch::kafka::blocked_input(&blocked)),
                 Vec::from_iter(loaded.problem(&self.config.node.slot)),
                 self.health.certificate_problems(),
@@ -186,8 +193,10 @@ impl Replicas for Reporter {
             partitions_of_input: inputs.partitions,
             proposed_inputs: inputs.proposed,
             retired_topics: inputs.retired,
+            settled_partitions: *self.settled_partitions.lock(),
+            lacking_defaults: self.health.lacking_defaults(),
             stopping: self.health.is_stopping(),
-            semantics_hash: in_force.first().copied().unwrap_or(configured_hash),
+            semantics_hash: in_force.keys().next().copied().unwrap_or(configured_hash),
             rules: hotspare_windows::settings::supported_rules_version(),
             settings_differ,
             config: Some(loaded.state(settings_differ)),
@@ -261,7 +270,7 @@ async fn run(config: Config, queries: &tokio::runtime::Handle) -> Result<(), Nod
     let log: Arc<dyn Log> = Arc::new(KafkaLog::new(config.kafka_options())?);
     let health = Arc::new(Health::default());
     let routes = Routes::configured(&config)?;
-    let (mut parts, _input_watch) =
+    let (mut parts, input_watch) =
         start_control_plane(&config, log, statuses, routes, &health, &version_override, tls.clone()).await?;
     parts.context.peers = Some(Arc::new(peers::ClusterPeers::new(parts.cluster.clone())));
     let cluster = parts.cluster.clone();
@@ -285,7 +294,12 @@ async fn run(config: Config, queries: &tokio::runtime::Handle) -> Result<(), Nod
     let meters = parts.context.statuses.meters().clone();
     let certificates = certificates::Watch::new(&config, tls, http_tls, Arc::clone(&health), meters);
     services::spawn("certificates", certificates.run(hangup));
-    services::spawn_on(queries, "move-watch", watch::moves::run(cluster.clone(), parts.context.statuses.clone()));
+    let settled = Arc::clone(&input_watch.settled_partitions);
+    services::spawn_on(
+        queries,
+        "move-watch",
+        watch::moves::run(cluster.clone(), parts.context.statuses.clone(), settled),
+    );
     services::spawn_on(queries, "device-census", Arc::clone(&parts.table).count_devices(cluster.clone()));
     watch::config::start(Arc::clone(&config), Arc::clone(&health), check_files)?;
     services::spawn("liveness", record_runtime_ticks(Arc::clone(&health), http_ended));
@@ -321,7 +335,9 @@ async fn start_control_plane(
     let devices = devices::Devices::default();
     let findings: SharedFindings =
         Arc::new(Mutex::new(config.settings().has_several_topics().then(InputFindings::default)));
-    health.set_config(LoadedConfig { settings_hash: config.settings().settings_hash(), ..LoadedConfig::default() });
+    let adoption_problem = Arc::default();
+    let settled_partitions = SettledPartitions::default();
+    health.set_file_settings(config.settings());
     let alarms = Arc::new(alarm_source::AlarmSource { statuses: statuses.clone(), log: Arc::clone(&log) });
     let table = NodeTable::new(config, Arc::clone(&log), statuses.clone());
     let reporter = Reporter {
@@ -339,6 +355,8 @@ async fn start_control_plane(
             config.failover.stalled_after.get(),
         )?,
         inputs: Arc::clone(&findings),
+        adoption_problem: Arc::clone(&adoption_problem),
+        settled_partitions: Arc::clone(&settled_partitions),
         health: Arc::clone(health),
         config_hash: config.cluster_wide_hash(),
         pressure: Mutex::default(),
@@ -354,6 +372,8 @@ async fn start_control_plane(
         cluster: cluster.clone(),
         statuses: statuses.clone(),
         findings,
+        adoption_problem,
+        settled_partitions,
         runtime: tokio::runtime::Handle::current(),
     };
     let (sender, events) = tokio::sync::mpsc::unbounded_channel();

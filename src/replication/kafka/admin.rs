@@ -208,7 +208,10 @@ impl Admin {
             .with_topics(vec![grown.with_assignments(None)])
             .with_timeout_ms(self.timeout_ms());
         for done in self.call_controller(&request)?.results {
-            check_with_message("CreatePartitions", topic, done.error_code, done.error_message)?;
+            // The topic has that many already, because a node and an operator may grow it at once.
+            if done.error_code != ResponseError::InvalidPartitions.code() {
+                check_with_message("CreatePartitions", topic, done.error_code, done.error_message)?;
+            }
         }
         Ok(())
     }

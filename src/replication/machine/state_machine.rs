@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use hotspare_types::{Epoch, InputPartition, Offset, PartitionId};
+use hotspare_types::{Epoch, InputPartition, Offset, PartitionId, WallTime};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::batch::{Batch, BatchSize, Urgency};
@@ -105,6 +105,12 @@ pub trait StateMachine: Deduplication + Timers + Send + Sized + 'static {
         None
     }
 
+    /// The settings with which an empty state starts at `offset`, if Kafka had deleted input before the cluster started. `written_ms`
+    /// is the time of the first record, if this partition has lost any.
+    fn plan_cut_input(&self, _offset: Offset, _written_ms: Option<i64>, _now_ms: i64) -> Option<Arc<Self::Settings>> {
+        None
+    }
+
     /// Whether [`Self::apply`] stopped within its record to keep the batch small. The caller may commit, with that record as the
     /// next input, and must then apply it again.
     fn is_mid_record(&self) -> bool {
@@ -152,6 +158,16 @@ pub trait MachineSettings: Send + Sync + Sized + 'static {
         false
     }
 
+    /// Whether they result from [`StateMachine::plan_cut_input`].
+    fn has_cut_input(&self) -> bool {
+        false
+    }
+
+    /// The time up to which this partition's results may lack deleted input.
+    fn partial_until(&self) -> Option<WallTime> {
+        None
+    }
+
     /// The same settings without their history, for a new partition.
     fn for_new_state(&self) -> Option<Self>;
 
@@ -160,8 +176,8 @@ pub trait MachineSettings: Send + Sync + Sized + 'static {
         Ok(Arc::clone(self))
     }
 
-    /// The configuration keys whose values differ.
-    fn differing_keys(&self, other: &Self) -> Vec<String>;
+    /// The keys whose values differ in a node's configuration.
+    fn differing_keys(&self, configured: &Arc<Self>) -> Vec<String>;
 
     /// What a partition with these settings reads, if the settings say so.
     fn input_of(&self, _partition: PartitionId) -> Option<InputPartition> {

@@ -4,6 +4,7 @@ mod catch_up;
 mod clock;
 mod committing;
 mod contact;
+mod cut_input;
 mod gate;
 mod handover;
 mod noting;
@@ -216,12 +217,16 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     async fn first_commit(&mut self, promotion: Promotion) -> Result<(), TenureEnd> {
-        let Promotion { mut stats, turn, caught_up_at, predecessor, restarted, .. } = promotion;
+        let Promotion { mut stats, turn, caught_up_at, predecessor, restarted, has_cut_input, .. } = promotion;
         let partition = self.tenure.partition;
         let epoch = self.tenure.epoch();
         let committed_between = self.tenure.status.update(|status| Some(status.before_commit_at?..status.consumed_at?));
         let commit_ms = self.owned.replica.input_committed.map(CommitTime::ms);
         self.note_lost_commits().await?;
+        if has_cut_input {
+            // Standbys learn settings from a commit of their own.
+            self.commit(true).await?;
+        }
         self.find_real_time().await?;
         self.update_pace();
         self.input.set_linger(self.pace.linger);

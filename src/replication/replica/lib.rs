@@ -54,5 +54,6 @@ pub mod status;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod transaction;
+pub mod write_time;
 
 pub use audit::hash as receipt_hash;

@@ -96,6 +96,8 @@ pub(crate) struct Published<M: StateMachine> {
     pub(crate) log_end: log_ends::Exchange,
     /// When any partition of the input topic last got a record, as the actives report it.
     pub(crate) topic_record_ms: Mutex<Option<i64>>,
+    /// See [`Statuses::set_growth`].
+    pub(crate) topic_grown_at: Mutex<Option<Instant>>,
     status: Mutex<StatusOf<M>>,
     /// Since when a replica that has served queries is between two roles.
     changing_since: watch::Sender<Option<Instant>>,
@@ -268,6 +270,13 @@ impl<M: StateMachine> Statuses<M> {
         }
     }
 
+    /// Passes each replica the time at which its input topic has grown, as long as that holds the silence of its devices.
+    pub fn set_growth(&self, of_topic: impl Fn(PartitionId) -> Option<Instant>) {
+        for (partition, replica) in self.0.replicas.lock().iter() {
+            *replica.topic_grown_at.lock() = of_topic(*partition);
+        }
+    }
+
     /// Logs and counts an incident, and queues it for the replicated history. Does not wait for Raft.
     pub fn report_incident(&self, partition: PartitionId, kind: IncidentKind, detail: String) {
         if kind == IncidentKind::OutputsLost {
@@ -299,6 +308,7 @@ impl<M: StateMachine> Statuses<M> {
             watched: Mutex::default(),
             log_end: log_ends::Exchange::default(),
             topic_record_ms: Mutex::default(),
+            topic_grown_at: Mutex::default(),
             status: Mutex::default(),
         });
         self.0.replicas.lock().insert(partition, Arc::clone(&published));

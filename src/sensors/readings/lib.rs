@@ -15,6 +15,7 @@
 //! - `section` validates and compiles `[input]`. `settings` has the parts that all formats share, as written and as compiled.
 //! - `decode` turns JSON, Avro, Protobuf, CBOR, MessagePack and CSV into one kind of document.
 //! - `mapping` finds the readings in a document, in a SenML pack or in a line of the InfluxDB line protocol.
+//! - `batch` puts the readings of one record into the order of their times.
 //! - [`expression`] compiles and evaluates CEL, and `expression/check.rs` is its type pass.
 //!   `settings/variable.rs` and `mapping/scope.rs` give an expression the fields of a record.
 //! - [`inspect`] shows tools how the decoder sees a record. Nodes do not need it.
@@ -22,6 +23,7 @@
 //! To add a format of nested values, write a module in `decode::codec` that fills a `decode::document::Builder`. A format that defines its
 //! own readings implements `InputFormat`, like `mapping/senml.rs`. Both need a [`Format`] and a rejection [`Reason`].
 
+mod batch;
 pub mod canonical;
 pub mod checks;
 mod decode;
@@ -45,6 +47,7 @@ pub mod timestamp;
 pub mod type_check;
 pub mod zones;
 
+pub use batch::TimeOrder;
 pub use decode::codec::{CsvSection, Framing, SchemaBundle, SchemaKind, SchemaSection, Schemas, possible_schema_ids};
 pub use decode::fault::{Fault, RecordPart};
 pub use hotspare_machine::record::InputRecord;
@@ -65,6 +68,8 @@ pub use settings::tables::{
     DECOMPRESSED_BYTES_DEFAULT, DedupSection, DeviceSection, Encoding, FilterSection, LabelSection, LimitsSection,
     Literal, PeriodUnit, SenmlSection, TimeFallback, TimeSection, TimeUnit, ValueSection,
 };
+
+use std::cell::Cell;
 
 use crate::canonical::Canonical;
 use crate::checks::Errors;
@@ -172,6 +177,9 @@ impl Input {
 impl Candidate<'_> {
     /// The likely cause of a rejection and its fix, for `hotspare try --explain`.
     pub fn hint(&self, input: &Input, value: Option<&[u8]>) -> Option<String> {
+        if let mapping::evidence::Evidence::Copied(copied) = self.evidence {
+            return copied.texts()?.hint.clone();
+        }
         let mut buffer = Vec::new();
         // A hint reads the whole value again, so only the first bodies get one.
         self.reading.err().filter(|_| self.body < Some(HINTED_BODIES_MAX))?;
@@ -190,12 +198,24 @@ pub struct Reader {
     mapping: mapping::Scratch,
     senml: mapping::senml::Scratch,
     influx: mapping::influx::Scratch,
+    batch: Option<Box<batch::Batch>>,
 }
 
 impl Reader {
     /// Decodes a record and emits its candidate readings, valid or not, in order. Every record has at least one.
-    pub fn read(&mut self, input: &Input, record: &InputRecord<'_>, mut visit: impl FnMut(Candidate<'_>)) {
-        let Err(fault) = self.decode(input, record, &mut visit) else { return };
+    pub fn read(&mut self, input: &Input, record: &InputRecord<'_>, visit: impl FnMut(Candidate<'_>)) {
+        self.read_noting(input, record, &Cell::new(false), visit);
+    }
+
+    /// See [`Resources::has_several_times`].
+    fn read_noting(
+        &mut self,
+        input: &Input,
+        record: &InputRecord<'_>,
+        has_several_times: &Cell<bool>,
+        mut visit: impl FnMut(Candidate<'_>),
+    ) {
+        let Err(fault) = self.decode(input, record, has_several_times, &mut visit) else { return };
         let fault = if fault == Fault::Empty && input.settings.skips_unmapped { Fault::Skipped } else { fault };
         let mut candidate = Candidate::whole_record(fault);
         if let Fault::BadSchema(id) = fault {
@@ -215,10 +235,11 @@ impl Reader {
         &mut self,
         input: &Input,
         record: &InputRecord<'_>,
+        has_several_times: &Cell<bool>,
         visit: &mut impl FnMut(Candidate<'_>),
     ) -> Result<(), Fault> {
         self.budget = RecordBudget::default();
-        let resources = Resources { schemas: &self.schemas, budget: &self.budget };
+        let resources = Resources { schemas: &self.schemas, budget: &self.budget, has_several_times };
         let settings = &input.settings;
         let value = input.decompressed(record.value.ok_or(Fault::Null)?, &mut self.decompressed)?;
         match &input.decoder {

@@ -349,7 +349,7 @@ impl InputFormat for Mapping {
     fn read(
         &self,
         scratch: &mut Scratch,
-        Resources { schemas, budget }: Resources<'_>,
+        Resources { schemas, budget, has_several_times }: Resources<'_>,
         settings: &InputSettings,
         record: &InputRecord<'_>,
         value: &[u8],
@@ -362,6 +362,7 @@ impl InputFormat for Mapping {
             key = Some(&key_document);
         }
         if self.has_many_documents() {
+            has_several_times.set(true);
             return self.read_many(&mut scratch.value, settings, budget, (record, key), value, visit);
         }
         let options = (self.decode.as_ref(), self.projection.as_ref());
@@ -371,6 +372,9 @@ impl InputFormat for Mapping {
             let mut tally = Tally::default();
             self.count(settings, record, bodies, &mut tally)?;
             tally.check(settings)?;
+            if tally.bodies > 1 {
+                has_several_times.set(true);
+            }
         }
         self.emit(settings, record, budget, bodies, 0, visit);
         Ok(())

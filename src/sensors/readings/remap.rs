@@ -1,5 +1,6 @@
 //! Decodes a record after a change of the mapping, when the event time decides which mapping applies. SEMANTICS 10.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use crate::mapping::evidence::Evidence;
@@ -32,11 +33,24 @@ impl Reader {
         record: &InputRecord<'_>,
         visit: &mut dyn FnMut(Candidate<'_>),
     ) {
-        let Some(((switch_ms, old), earlier)) = earlier.split_last() else { return self.read(input, record, visit) };
+        self.remap(earlier, input, record, &Cell::new(false), visit);
+    }
+
+    pub(crate) fn remap(
+        &mut self,
+        earlier: &[(i64, Input)],
+        input: &Input,
+        record: &InputRecord<'_>,
+        has_several_times: &Cell<bool>,
+        visit: &mut dyn FnMut(Candidate<'_>),
+    ) {
+        let Some(((switch_ms, old), earlier)) = earlier.split_last() else {
+            return self.read_noting(input, record, has_several_times, visit);
+        };
         let is_new = |candidate: &Candidate<'_>| time_ms(candidate).is_some_and(|time_ms| time_ms >= *switch_ms);
         // Most records lie wholly after the switch, and are decoded once.
         let (mut visited, mut doubtful, mut taken) = (0, Bodies::default(), Bodies::default());
-        self.read_remapped(&[], input, record, &mut |candidate| {
+        self.remap(&[], input, record, has_several_times, &mut |candidate| {
             if !is_new(&candidate) {
                 doubtful.0.insert(candidate.body);
             } else if doubtful.0.is_empty() {
@@ -47,14 +61,16 @@ impl Reader {
         if doubtful.0.is_empty() {
             return;
         }
-        self.read_remapped(earlier, old, record, &mut |candidate| {
+        // The two mappings can give a series two times.
+        has_several_times.set(true);
+        self.remap(earlier, old, record, has_several_times, &mut |candidate| {
             if doubtful.overlaps(candidate.body) && time_ms(&candidate).is_some_and(|time_ms| time_ms < *switch_ms) {
                 taken.0.insert(candidate.body);
                 visit(candidate);
             }
         });
         let mut index = 0;
-        self.read_remapped(&[], input, record, &mut |mut candidate| {
+        self.remap(&[], input, record, has_several_times, &mut |mut candidate| {
             index += 1;
             if index <= visited || (!is_new(&candidate) && taken.overlaps(candidate.body)) {
                 return;

@@ -77,9 +77,10 @@ pub struct InputSection {
     /// Topics that are no longer read. Retiring a topic publishes its open windows, and cannot be undone.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub retired: Vec<String>,
-    /// With several topics: whether new topics and partitions are read without `hotspare adopt-partitions`.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub adopt_automatically: bool,
+    /// Whether new topics and partitions are read without `hotspare adopt-partitions`. If absent: only the new partitions of topics
+    /// that the cluster reads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub adopt_automatically: Option<bool>,
     /// `[input.override.NAME]`: keys of `[input]` that differ for the topic with this name, or for the topics that match this
     /// regular expression. Each key replaces the common one as a whole.
     #[serde(rename = "override", skip_serializing_if = "BTreeMap::is_empty")]
@@ -91,7 +92,8 @@ pub struct InputSection {
     /// `silent` wait for up to this duration, and the cluster is degraded. Set it only for a topic that never sleeps.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_outage: Option<String>,
-    /// How long a silent device keeps its alarms beyond `window.retention`. If absent: `30d`.
+    /// How long a silent device keeps its alarms beyond `window.retention`. If absent: `30d`, but without a `retention` an open
+    /// alarm stays.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alarm_retention: Option<String>,
     /// The format of the record values: `json`, `avro`, `protobuf`, `cbor`, `msgpack`, `csv`, `senml` or `influx`.
@@ -175,7 +177,7 @@ impl Default for InputSection {
             topics: Vec::new(),
             topic_pattern: None,
             retired: Vec::new(),
-            adopt_automatically: false,
+            adopt_automatically: None,
             overrides: BTreeMap::new(),
             start: InputStart::Earliest,
             max_outage: None,

@@ -3,6 +3,8 @@
 mod change;
 mod compatible;
 mod compile;
+mod cut_input;
+mod defaults;
 mod eras;
 mod fingerprint;
 mod history;
@@ -27,6 +29,7 @@ pub use change::{Change, ReconfigureError};
 use compile::Compiler;
 pub use history::Predecessor;
 use hotspare_types::InputPartition;
+use hotspare_types::sensors::CutInput;
 pub use output::{DeadLetterOutcome, Emit, OutputSection, OutputSettings};
 pub use reach::Reach;
 pub use reset::DeviceReset;
@@ -57,6 +60,8 @@ pub struct Settings {
     is_retired: bool,
     input: Input,
     windows: Vec<WindowSettings>,
+    /// Shows which keys were omitted. It is not stored.
+    written_windows: WindowsSection,
     retention_ms: Option<i64>,
     outage_max_ms: Option<i64>,
     emit: Emit,
@@ -83,6 +88,7 @@ pub struct Settings {
     /// Windows that end at or before this time expired under an earlier retention.
     expired_until_ms: i64,
     given_up: Option<GivenUp>,
+    cut_input: Option<CutInput>,
 }
 
 impl Settings {
@@ -128,10 +134,11 @@ impl Settings {
         self.settings_hash
     }
 
-    /// Whether all windows of a series eventually close if the series stops sending.
+    /// Whether the configured values are equivalent. [`Self::settings_hash`] does not show a written `alarm_retention = "30d"`.
     #[must_use]
-    pub fn closes_idle_windows(&self) -> bool {
-        self.retention_ms.is_some() || self.windows.iter().all(|window| window.idle_close_ms.is_some())
+    pub fn has_same_values(&self, other: &Self) -> bool {
+        self.settings_hash == other.settings_hash
+            && (self.has_several_topics || self.alarms.is_retention_written == other.alarms.is_retention_written)
     }
 
     /// Whether log time alone can cause outputs: with `idle_close`, `retention` or `emit = "on_time"`, or after retirement.
@@ -200,6 +207,16 @@ impl Settings {
         let is_needed = self.has_expiry() || self.dedup_keep_ms().is_some() || self.aggregates().has_timelines();
         let has_panes = !self.predates_panes() && self.windows.iter().any(|window| Hops::of(&window.shape).is_some());
         has_sessions || has_panes || is_needed || self.series_since_ms.is_some()
+    }
+
+    /// Whether a series entry serves nothing but `idle_close`.
+    #[inline(always)]
+    pub(crate) fn only_closes_idle_windows(&self) -> bool {
+        self.retention_ms.is_none()
+            && self.emit != Emit::OnTime
+            && self.given_up.is_none()
+            && self.dedup_keep_ms().is_none()
+            && !self.aggregates().has_timelines()
     }
 
     /// The log time from which series can count as idle (`i64::MIN` for always), or `None` if series metadata is not written to

@@ -65,6 +65,7 @@ impl Account {
         let mut troubles = DeviceTroubles::default();
         stores.iter().for_each(|store| troubles.merge(&store.device_troubles()));
         advice.notes.extend(troubles.describe_low_counters());
+        advice.notes.extend(troubles.describe_valueless());
         for (rule, devices) in &troubles.incomplete {
             let list = if devices.split_device().is_some() { &mut advice.warnings } else { &mut advice.notes };
             list.push(devices.describe(rule));

@@ -260,7 +260,8 @@ impl Review {
                 warnings.push(format!("input.label {name:?} is null or stale in {failures} readings, because its expression fails. The first is from {first}"));
             }
         }
-        if let Some(repeats) = self.frequent_repeats() {
+        let repeats = self.tally.series.all_repeats;
+        if repeats > 0 && self.input.settings.dedup.is_none() {
             notes.push(format!(
                 "{repeats} readings repeat the time and the value of an earlier one, and count again. Repair: set by = \"reading\" in \
                  [input.dedup]"

@@ -228,7 +228,8 @@ impl Run<'_> {
                 let wanted = hotspare_config::parse_settings(&toml)
                     .map_err(|errors| refused(format!("these settings are refused:{}", list(&errors))))?;
                 replay.commit(collected)?;
-                let planned = replay.store.plan_reconfiguration(&wanted, next);
+                let planned =
+                    replay.store.plan_reconfiguration(&Arc::new(wanted).beside(replay.store.settings()), next);
                 replay.change(next, planned.map_err(|refusal| refused(refusal.to_string()))?, collected)
             }
             Entry::Devices { csv, written_ms, line, .. } => {
@@ -385,7 +386,7 @@ mod tests {
     #[test]
     fn a_misspelt_metric_is_named_beside_those_of_the_sample() {
         let record = |(offset, name)| {
-            let value = format!(r#"{{"device_id":"a","ts":1700000000,"v":{{"{name}":1}}}}"#);
+            let value = format!(r#"{{"device_id":"a","ts":170000000{offset},"v":{{"{name}":1}}}}"#);
             format!("{{\"partition\":0,\"offset\":{offset},\"timestamp\":1700000000000,\"value\":{value:?}}}\n")
         };
         let records: String = ["volts", "volts", "kwh"].into_iter().enumerate().map(record).collect();

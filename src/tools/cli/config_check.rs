@@ -179,7 +179,7 @@ mod tests {
             text.contains("nothing limits the series of a partition. Repair: input.limits.max_series = 600"),
             "{text}"
         );
-        assert!(text.contains("a partition needs about 3000 entries, and the limit is 3500"), "{text}");
+        assert!(text.contains("a partition needs about 3300 entries, and the limit is 3500"), "{text}");
     }
 
     #[test]

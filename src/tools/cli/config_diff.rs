@@ -77,6 +77,7 @@ pub(crate) fn apply(
         writeln!(out, "nothing to change: the cluster has these settings")?;
         return Ok(Exit::Done);
     };
+    let config = &config.with_settings(config.settings().beside(cluster));
     out.write_all(render(&differences(cluster, config.settings())).as_bytes())?;
     let request = plan_apply(config, &outdated)?;
     let args = &args.for_cluster(err)?;
@@ -142,7 +143,7 @@ mod tests {
             render(&differences(&cluster, &settings("grace = \"15m\"\nidle_close = \"1h\"\nsize = \"1d\"\n"))),
             "SETTING            CLUSTER  THIS FILE  IF APPLIED\n\
              window.grace       \"5m\"     \"15m\"      for windows that have not begun\n\
-             window.idle_close  \"off\"    \"1h\"       at once, for open windows too\n\
+             window.idle_close  \"35d\"    \"1h\"       at once, for open windows too\n\
              window.size        -        \"1d\"       needs a second cluster\n"
         );
     }

@@ -184,18 +184,29 @@ fn run_repair(config: &Config, name: &str, out: &mut dyn Write, confirm: Confirm
 
 /// Grows the cluster's topics to the number of input partitions, then asks the cluster to use the new partitions.
 pub(crate) fn adopt(config: &Config, args: &OperationArgs, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
+    let status = || Client::new(&args.client).get("/v1/status").and_then(|reply| reply.document::<StatusDoc>());
     let assigned = || {
-        let status = Client::new(&args.client).get("/v1/status").and_then(|reply| reply.document::<StatusDoc>());
-        let status = status.map_err(|error| MaintenanceError::Refused(error.to_string()))?;
+        let status = status().map_err(|error| MaintenanceError::Refused(error.to_string()))?;
         Ok(status.partitions.into_iter().map(|partition| partition.input).collect())
     };
     let log = KafkaLog::new(config.kafka_options())?;
-    let plan = repairs::adoption::plan(&log, config, assigned).map_err(|error| match error {
-        MaintenanceError::Topics(error) => Failure::new(Exit::Unreachable, error),
-        other => other.into(),
-    })?;
+    let plan =
+        repairs::adoption::plan(&log, config, repairs::adoption::Scope::AllTopics, assigned).map_err(|error| {
+            match error {
+                MaintenanceError::Topics(error) => Failure::new(Exit::Unreachable, error),
+                other => other.into(),
+            }
+        })?;
     plan.notes.iter().try_for_each(|note| writeln!(err, "left out: {note}"))?;
-    if plan.is_done {
+    // The nodes adopt partitions by themselves too, perhaps right now.
+    let is_adopted = || {
+        let has_all = |status: &StatusDoc| {
+            let has_inputs = plan.inputs.is_empty() || status.partitions.iter().all(|it| it.input.is_some());
+            status.partitions.len() >= plan.count as usize && has_inputs
+        };
+        status().is_ok_and(|status| status.cluster == config.cluster.name && has_all(&status))
+    };
+    if plan.is_done || is_adopted() {
         writeln!(err, "the cluster reads all partitions of its topics")?;
         return Ok(Exit::Done);
     }
@@ -205,7 +216,12 @@ pub(crate) fn adopt(config: &Config, args: &OperationArgs, out: &mut dyn Write, 
             repair(config, plan).map_err(|error| Failure::new(Exit::Refused, error))?;
         }
     }
-    args.submit(&AdoptPartitions { count: Some(plan.count), inputs: plan.inputs }, out, err)
+    let result = args.submit(&AdoptPartitions { count: Some(plan.count), inputs: plan.inputs.clone() }, out, err);
+    if !matches!(result, Ok(Exit::Done)) && is_adopted() {
+        writeln!(err, "the cluster has adopted them by itself")?;
+        return Ok(Exit::Done);
+    }
+    result
 }
 
 fn print_plan(plan: &RepairPlan, out: &mut dyn Write) -> io::Result<()> {

@@ -59,6 +59,10 @@ pub(crate) fn render(status: &StatusDoc) -> String {
     let level = if status.format_level == 0 { "?".to_owned() } else { status.format_level.to_string() };
     writeln!(text, "format level of the cluster: {level}").ok();
     writeln!(text, "{}", next_step(status)).ok();
+    if !status.lacking_defaults.is_empty() {
+        text += "this cluster keeps older defaults. For those of a new one, add these lines and run hotspare config apply:\n";
+        text.extend(status.lacking_defaults.iter().map(|line| format!("  {line}\n")));
+    }
     text
 }
 

@@ -17,7 +17,7 @@ use hotspare_kafka::{LogError, Topic, Topics};
 use hotspare_os::task::block_on;
 use hotspare_os::wall_clock_ms;
 use hotspare_registry::RegistryError;
-use hotspare_replica::last_commit::read_inputs;
+use hotspare_replica::last_commit::{effective_settings, read_inputs};
 use hotspare_types::{InputPartition, PartitionId, WallTime};
 use hotspare_windows::changelog::{ReplayPoint, TableSwitch};
 use hotspare_windows::devices::DeviceTable;
@@ -127,6 +127,10 @@ pub fn run(
     progress: &mut dyn FnMut(&Report),
 ) -> Result<(Results, Report), RecomputeError> {
     let log = Observer::new(config).map_err(|source| VerifyError::Log { what: "from Kafka".to_owned(), source })?;
+    // Without a changelog there is no cluster to agree with. `Cluster::find` reports other errors.
+    let in_force = block_on(effective_settings::<Store>(&log, config.settings(), PartitionId(0)));
+    let settings = in_force.map_or_else(|_| Arc::clone(config.settings()), |(_, it)| config.settings().beside(&it));
+    let config = &config.with_settings(settings);
     let partitions = partition_configs(config, &log)?;
     let mut topics = BTreeMap::new();
     for (_, own) in &partitions {

@@ -9,6 +9,11 @@ use std::ops::RangeInclusive;
 use super::Sent;
 use super::settings::{Definition, DrawnSettings, HOLD_MS};
 
+/// The default of `max_future`.
+const LEAP_MIN_MS: i64 = 300_000;
+/// A minute, less the step by which an arrival can be ahead.
+const BACKLOG_MIN_MS: i64 = 30_000;
+
 /// The bounds of one `[[window]]` over all settings that the cluster may have had.
 #[derive(Debug, Clone)]
 pub(super) struct Rules {
@@ -145,11 +150,13 @@ impl<'l> Expected<'l> {
             *is_counted |= is_in_time && !rules.is_added;
             let point = Point { value: sent.reading.value, is_certain: is_in_time && *is_counted, expiries };
             this.points.entry(time_ms).or_insert(point);
+            // In a backlog, a leap need not move the watermark.
+            let may_wait = time_ms - newest_ms > LEAP_MIN_MS && now_ms - time_ms > BACKLOG_MIN_MS;
             newest_ms = newest_ms.max(time_ms);
             if *is_counted {
                 active_ms = sent.arrival_ms.start() - sent.outages_ms;
             }
-            if rules.ahead_ms.as_ref().is_some_and(|ahead_ms| ahead_ms.contains(&now_ms)) {
+            if may_wait || rules.ahead_ms.as_ref().is_some_and(|ahead_ms| ahead_ms.contains(&now_ms)) {
                 continue;
             }
             passed_ms = passed_ms.max(time_ms);

@@ -1,5 +1,6 @@
 //! Devices that send in real time: meters with pauses, batches, history, repeats and wrong clocks, behind mirrors and bridges.
 
+use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
@@ -20,6 +21,19 @@ pub struct Reading {
 impl Reading {
     pub fn json(&self) -> String {
         format!(r#"{{"device":"{}","ts":{},"value":{}}}"#, self.device, self.time_ms, self.value)
+    }
+
+    /// The record of an upload, which lists its readings in any order.
+    pub fn batch_json(readings: &[Self]) -> String {
+        let mut shuffled = Vec::from_iter(readings.iter().map(Self::json));
+        shuffled.shuffle(&mut ChaCha8Rng::seed_from_u64(readings[0].time_ms.cast_unsigned()));
+        if let [only] = &shuffled[..] { only.clone() } else { format!("[{}]", shuffled.join(",")) }
+    }
+
+    /// Splits what is due into records. Every second upload of a device is one record.
+    pub fn records(due: &[Self]) -> impl Iterator<Item = &[Self]> {
+        let uploads = due.chunk_by(|one, next| one.device == next.device && one.time_ms < next.time_ms);
+        uploads.flat_map(|upload| upload.chunks(if upload[0].value % 2 == 0 { upload.len() } else { 1 }))
     }
 
     /// The readings of a device whose clock is wrong by `offset_ms`. It keeps no ledger, because it may harm its own windows.
@@ -52,6 +66,8 @@ struct Meter {
     /// Until this time the meter keeps its readings, and then it uploads them.
     offline_until_ms: i64,
     buffer: Vec<Reading>,
+    /// The number of readings since the start, or since the clock was corrected.
+    measured: u32,
     /// A reading that is sent late or again, and when.
     delayed: Option<(i64, Reading)>,
 }
@@ -153,7 +169,9 @@ impl Meter {
         self.clock_behind_ms += self.drift_ms;
         if now_ms >= self.corrected_ms && std::mem::take(&mut self.clock_behind_ms) > 0 {
             self.delayed = None;
+            self.measured = 0;
         }
+        self.measured += 1;
         // The counter always rises and no time is on the edge of a window, so `increase` is a plain difference.
         let reading = Reading {
             device: self.name.clone(),
@@ -162,7 +180,11 @@ impl Meter {
             value: 1_000_000 + age_ms / 20 + random.random_range(0..4),
         };
         // No reading is overtaken across a silence. Otherwise the moment of a timer would decide about single readings.
-        let is_steady = self.period_ms <= 300 && self.offline_until_ms <= now_ms && now_ms - self.next_ms < 100;
+        // Nor is one overtaken by a leap, because the timestamps would decide whether it is late.
+        let is_steady = self.measured > 2
+            && self.period_ms <= 300
+            && self.offline_until_ms <= now_ms
+            && now_ms - self.next_ms < 100;
         self.next_ms = now_ms + self.period_ms;
         self.delayed.take_if(|_| !is_steady);
         match random.random_range(0..10) {

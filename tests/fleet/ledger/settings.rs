@@ -37,6 +37,15 @@ pub fn pick<T: Copy>(random: &mut impl Rng, items: &[T]) -> T {
 }
 
 impl Definition {
+    fn default_grace_ms(self) -> i64 {
+        (5 * self.advance_ms).min(300_000)
+    }
+
+    /// The default `idle_close` never passes in a test. Windows without a grace write `off` instead.
+    fn has_default_idle_close(self) -> bool {
+        self.idle_close_ms.is_none() && self.grace_ms > 0
+    }
+
     fn draw(random: &mut impl Rng, name: &'static str) -> Self {
         let (size_ms, advance_ms) = pick(random, &[(500, 500), (1_000, 1_000), (2_000, 2_000), (1_500, 500)]);
         let grace_ms = pick(random, &[0, 400, 1_000]);
@@ -56,7 +65,7 @@ impl Definition {
 impl DrawnSettings {
     pub fn draw(random: &mut impl Rng) -> Self {
         let names = pick::<&[_]>(random, &[&["first"], &["first"], &["first", "second"]]);
-        Self {
+        let drawn = Self {
             windows: names.iter().map(|name| Definition::draw(random, name)).collect(),
             retention_ms: pick(random, &[None, None, Some(2_500)]),
             emit: pick(random, &["final", "changes", "on_time", "on_time"]),
@@ -65,6 +74,33 @@ impl DrawnSettings {
             time_weighted_mean: random.random_bool(0.3),
             variance: random.random_bool(0.3),
             outage_max_ms: pick(random, &[None, None, Some(4_000)]),
+        };
+        // One draw in twelve has no optional setting at all.
+        let first = drawn.windows[0];
+        if first.grace_ms == 400 && first.idle_close_ms.is_none() { Self::defaults(first.size_ms) } else { drawn }
+    }
+
+    /// Tumbling windows with nothing but a size.
+    pub fn defaults(size_ms: i64) -> Self {
+        let mut window = Definition {
+            name: "first",
+            size_ms,
+            advance_ms: size_ms,
+            grace_ms: 0,
+            idle_close_ms: None,
+            idle_close_early: false,
+            fill_ms: None,
+        };
+        window.grace_ms = window.default_grace_ms();
+        Self {
+            windows: vec![window],
+            retention_ms: None,
+            outage_max_ms: None,
+            emit: "final",
+            dedup: false,
+            increase: false,
+            time_weighted_mean: false,
+            variance: false,
         }
     }
 
@@ -92,7 +128,13 @@ impl DrawnSettings {
     /// Whether log time is in use, but no wait shortens its steps.
     pub fn has_long_steps(&self) -> bool {
         let has_wait = self.retention_ms.is_some() || self.windows.iter().any(|window| window.idle_close_ms.is_some());
-        self.emit == "on_time" && !has_wait && !self.dedup
+        let has_default = self.windows.iter().any(|window| window.has_default_idle_close());
+        (self.emit == "on_time" || has_default) && !has_wait && !self.dedup
+    }
+
+    /// Like [`Self::toml`], for records that are one reading or an array of them.
+    pub fn toml_for_batches(&self) -> String {
+        format!("records = \"\"\nrecords_object = true\n{}", self.toml())
     }
 
     /// The configuration, to follow the topic in `[input]`.
@@ -107,8 +149,9 @@ impl DrawnSettings {
                 only(is_hopping, "kind = \"hopping\"\n"),
                 time("size", Some(window.size_ms)),
                 time("advance", is_hopping.then_some(window.advance_ms)),
-                time("grace", Some(window.grace_ms)),
+                time("grace", Some(window.grace_ms).filter(|ms| *ms != window.default_grace_ms())),
                 time("idle_close", window.idle_close_ms),
+                only(window.idle_close_ms.is_none() && !window.has_default_idle_close(), "idle_close = \"off\"\n"),
                 only(window.idle_close_early, "idle_close_early = true\n"),
                 time("fill", window.fill_ms),
                 time("retention", self.retention_ms),

@@ -110,7 +110,7 @@ fn forget_an_entry(folder: &Path, cluster: &TestCluster<'_>, device: &[u8]) {
         })
         .expect("read");
     store.flush();
-    assert_eq!(forgotten, 1, "the entry to forget is there");
+    assert_eq!(forgotten, 2, "the series and its window are there");
     let mut header = loaded.header.clone();
     (header.entries, header.digest) = (store.entries(), store.digest());
     for file in files(folder) {

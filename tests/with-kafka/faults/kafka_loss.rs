@@ -27,7 +27,8 @@ struct Plant<'b> {
 impl<'b> Plant<'b> {
     fn start(broker: &'b Broker, partitions: i32, failpoints: &str) -> Self {
         // A reseed takes several transactions.
-        let config = "[window]\nsize = \"1h\"\ngrace = \"0s\"\n[output]\nemit = \"final\"\n[replication]\nstandbys = 2\n\
+        let config = "[window]\nsize = \"1h\"\ngrace = \"0s\"\nidle_close = \"off\"\n[output]\nemit = \"final\"\n\
+                      [replication]\nstandbys = 2\n\
                       [active]\ncommit_entries_max = 8\n[failover]\nantiflap_base = \"1ms\"\nantiflap_max = \"1ms\"";
         let cluster = TestCluster::of(broker, 3, partitions)
             .config(config)

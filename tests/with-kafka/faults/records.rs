@@ -67,7 +67,7 @@ fn a_dead_letter_that_is_too_large_goes_without_its_value() {
 fn a_record_on_which_our_own_code_panics_goes_to_dead_letters() {
     let mut cluster = TestCluster::of(Broker::shared(), 1, 1)
         .config(MESSY)
-        .config("[drill]\nenabled = true")
+        .config("[drill]\nenabled = true\n[window]\nidle_close = 'off'")
         .env("HOTSPARE_FAILPOINTS", "apply_panic=error@150")
         .start();
     let records = Workload::new(42, 1).chunk(400);

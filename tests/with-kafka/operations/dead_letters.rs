@@ -12,10 +12,11 @@ fn dead_letters_are_summed_up_by_reason_and_device() {
     let mut cluster = TestCluster::start(1, 2, "input.records = \"\"");
     let reading =
         |device, second: i64, value: Value| json!({"device": device, "ts": 1_700_000_000 + second, "value": value});
-    let mixed = json!([reading("a", 99, json!(1)), reading("a", 0, json!(1)), reading("b", 99, json!("warm"))]);
+    let mixed = json!([reading("a", 0, json!(1)), reading("b", 99, json!("warm"))]);
     // A letter lists only 100 readings.
     let long = json!(vec![reading("c", 0, json!("n/a")); 150]);
     let records = [
+        Rec::new(0, "gateway", json!([reading("a", 99, json!(1))]).to_string()),
         Rec::new(0, "gateway", mixed.to_string()),
         Rec::new(1, "gateway", long.to_string()),
         Rec::new(1, "b", *b"\xff{"),

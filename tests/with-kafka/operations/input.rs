@@ -76,7 +76,8 @@ fn verify_passes_after_both_spellings_of_restart_input_on_a_shorter_topic() {
 fn partitions_that_the_input_has_got_are_read_from_their_first_record_on_with_the_settings_of_the_cluster() {
     let tokens = Tokens::new();
     let plan = tokens.plan(Broker::shared(), 3, 2).topic_setting("message.timestamp.type", "LogAppendTime");
-    let mut cluster = plan.config("[window]\nidle_close = \"2s\"\n[input]\nstart = \"latest\"").start();
+    let mut cluster =
+        plan.config("[window]\nidle_close = \"2s\"\n[input]\nstart = \"latest\"\nadopt_automatically = false").start();
     cluster.wait_ready();
     let mut workload = Workload::new(85, 2);
     cluster.broker.produce(&cluster.topic, &workload.chunk(200));

@@ -114,16 +114,16 @@ fn a_faulty_meter_adds_up_and_a_device_is_reset_once_although_actives_die() {
         ["meter", "ahead", "over the limit"].into_iter().for_each(|device| feed(&cluster, device, minutes.clone()));
         kill_active(&mut cluster);
     }
-    feed(&cluster, "ahead", 900..=900);
+    feed(&cluster, "ahead", 900..=910);
     cluster.wait_clean();
     let (code, said, _) =
         tokens.run(&cluster, "root", &["reset-device", "ahead", "--time", "2024-01-01T01:55Z", "--wait", "90s"]);
-    assert!(code == 0 && said.contains("was reset at input offset 37"), "{said}");
+    assert!(code == 0 && said.contains("was reset at input offset 38"), "{said}");
     cluster.wait_until("the history shows the reset", WITHIN, |cluster| {
         tokens.run(cluster, "bob", &["history"]).1.contains("device_reset").then_some(())
     });
-    feed(&cluster, "meter", 250..=320);
-    feed(&cluster, "ahead", 120..=200);
+    feed(&cluster, "meter", 250..=330);
+    feed(&cluster, "ahead", 120..=210);
     cluster.wait_clean();
     let outputs: Vec<_> = cluster.broker.read_committed(&cluster.output_topic()).iter().map(Rec::text).collect();
     let hours = |device: &str, field| {
@@ -161,7 +161,7 @@ print(json.dumps(db.execute(sys.argv[1]).fetchall()))";
         })
     });
     std::fs::write(folder.path().join("readings"), lines.collect::<Vec<_>>().join("\n")).expect("a file");
-    let config = format!("[input]\ntopic = 't'\nlimits.max_past = 'off'\n{}", block("toml"));
+    let config = format!("[input]\ntopic = 't'\nlimits.max_past = 'off'\n[window]\ngrace = '0s'\n{}", block("toml"));
     std::fs::write(folder.path().join("config"), config).expect("a file");
     let stdout = |program: &str, arguments: [&str; 4]| {
         let output = Command::new(program).args(arguments).current_dir(&folder).output().expect("the command runs");

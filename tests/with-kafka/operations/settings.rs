@@ -234,10 +234,10 @@ fn of_two_operators_the_second_looks_again_and_what_needs_another_state_is_refus
     assert!(first.0 == "done" && first.1.contains("from input offset 100 on"), "{first:?}");
     let second = ended(&ask("grace = \"9s\"\n"));
     assert!(second.0 == "failed" && second.1.contains("changed since they were compared"), "{second:?}");
-    let (code, said, _) = tokens.run(
+    let (code, _, said) = tokens.run(
         &cluster,
         "alice",
         &["adopt-partitions", "--config", cluster.nodes[0].config.to_str().expect("text")],
     );
-    assert!(code == 3 && said.contains("set window.idle_close"), "{said}");
+    assert!(code == 0 && said.contains("reads all partitions"), "{said}");
 }

@@ -15,7 +15,7 @@ use super::*;
 const APPEND_TIME: [(&str, &str); 1] = [("message.timestamp.type", "LogAppendTime")];
 const SCHEMA: &str = r#"{"type":"record","name":"R","fields":[{"name":"device","type":"string"},{"name":"ts","type":"long"},{"name":"value","type":"double"}]}"#;
 /// Silence closes nothing while a test runs, so that only later readings and retirement publish windows.
-const WINDOW: &str = "[window]\nsize = '10s'\nidle_close = '1h'";
+const WINDOW: &str = "[window]\nsize = '10s'\ngrace = '0s'\nidle_close = '1h'";
 const FIRST_S: i64 = 1_750_000_000;
 
 /// The count and the sum of each window, by topic, partition, device and start.
@@ -186,8 +186,6 @@ fn topics_are_added_grown_recreated_and_retired_under_load_and_kills() {
 
         broker.add_partitions(&lines, 2);
         with_fleet(&|fleet| _ = fleet.topics.insert(lines.clone(), 2));
-        wait_for_problem(cluster, &format!("does not read 1 partition of {lines}"));
-        admin(&tokens, cluster, &["adopt-partitions"], &cluster.nodes[0].config);
         let inputs = wait_for_inputs(cluster, 9);
         assert_eq!(inputs, [first, vec![format!("{added}-0"), format!("{added}-1"), format!("{lines}-1")]].concat());
 

@@ -25,6 +25,7 @@ const BEGIN_MS: i64 = 1_800_000_000_000;
 const CONFIG: &str = "[cluster]\nname = \"plant\"\nexpected_slots = [\"a\", \"b\", \"c\"]\n[kafka.properties]\n\
     \"bootstrap.servers\" = \"unused.invalid:9092\"\n[input]\ntopic = \"input\"\n[output]\nemit = \"changes\"\n\
     [[window]]\nname = \"ten\"\nsize = \"10m\"\nidle_close = \"1h\"\n";
+const NO_GRACE: &str = "grace = \"0s\"\n";
 
 struct Partition {
     kafka: Arc<Mutex<Kafka>>,
@@ -65,7 +66,7 @@ impl Partition {
         };
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("hotspare.toml");
-        std::fs::write(&file, CONFIG).unwrap();
+        std::fs::write(&file, format!("{CONFIG}{NO_GRACE}")).unwrap();
         let config = hotspare_config::load(Some(&file), std::iter::empty(), &[]).unwrap();
         let mut this = Self {
             log: ModelLog::new(Arc::clone(&kafka), world.clone(), options),
@@ -239,7 +240,7 @@ fn reused_offsets_are_not_confused_with_their_dead_letters_facts_and_changes() {
         // The fact of the old offset 25 is due to expire between these two.
         partition.idle(100);
         partition.idle(100);
-        partition.configure("");
+        partition.configure(NO_GRACE);
         partition.feed(30);
         assert_eq!(partition.assert_verified(from..from + 33).input_restarted_at, Some(32));
         partition.assert_finds_losses();
@@ -307,7 +308,7 @@ fn an_import_under_another_topic_name_is_checked_from_the_imported_state() {
 #[test]
 fn after_a_discard_open_windows_count_from_one_again() {
     let mut partition = Partition::new();
-    partition.configure("[[window]]\nname = \"five\"\nsize = \"5m\"\n");
+    partition.configure(&format!("{NO_GRACE}[[window]]\nname = \"five\"\nsize = \"5m\"\n{NO_GRACE}"));
     partition.feed(10);
     partition.store = Store::new(Arc::clone(partition.config.settings()), P0);
     partition.store.batch(Epoch(1), Offset(35));

@@ -52,7 +52,7 @@ impl Operator {
     pub fn plan<'b>(&self, broker: &'b Broker, nodes: usize) -> ClusterBuilder<'b> {
         TestCluster::of(broker, nodes, 2)
             .config(&format!("[auth]\ntokens_file = {:?}", self.path("tokens")))
-            .config("[window]\nsize = \"1h\"\ngrace = \"0s\"\n[output]\nemit = \"final\"")
+            .config("[window]\nsize = \"1h\"\ngrace = \"0s\"\nidle_close = \"off\"\n[output]\nemit = \"final\"")
             .config("[checkpoint]\ninterval = \"50ms\"\n[drill]\nenabled = true")
             .config(&format!("[replication]\nstandbys = {}", nodes - 1))
     }

@@ -15,7 +15,7 @@ use hotspare_windows::store::Store;
 const PLAIN: &str = "[input]\ntopic = \"iot\"\n[window]\nsize = \"10s\"\n";
 
 fn settings(more: &str) -> Arc<Settings> {
-    Arc::new(Settings::from_toml(&format!("{PLAIN}{more}")).unwrap())
+    Arc::new(Settings::from_toml(&format!("{PLAIN}{more}")).unwrap()).without_window_defaults()
 }
 
 fn replica() -> Replica<Store> {

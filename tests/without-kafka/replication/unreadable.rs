@@ -15,7 +15,7 @@ const BASE_MS: i64 = 1_704_067_200_000;
 
 fn replica() -> Replica<Store> {
     let rules = "[input]\ntopic = \"iot\"\n[[input.value]]\nname = \"a\"\npointer = \"/a\"\n";
-    let rules = Arc::new(Settings::from_toml(rules).expect("a configuration"));
+    let rules = Arc::new(Settings::from_toml(rules).expect("a configuration")).without_window_defaults();
     Replica::new(Store::new(Arc::clone(&rules), PartitionId(0)), Offset(0))
 }
 

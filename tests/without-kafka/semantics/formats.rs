@@ -62,7 +62,9 @@ fn every_line_of_the_page_has_the_outcome_that_it_says() {
         let (text, report) = with_files(&config, &records, hotspare_advice::sample::explain);
         // The rows of a table share their time, and some show a failure.
         let is_shown = |warning: &String| {
-            warning.starts_with("different values") || warning.starts_with("an expression has rejected")
+            ["different values", "readings repeat", "an expression has rejected", "all recent values"]
+                .iter()
+                .any(|words| warning.contains(words))
         };
         assert!(
             report.advice.warnings.iter().chain(&report.advice.notes).all(is_shown),

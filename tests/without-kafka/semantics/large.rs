@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::process::Command;
 
 /// The memory limit. The input file is 50 % larger.
-const MEMORY_KIB: u32 = 96 * 1024;
+const MEMORY_KIB: u32 = 128 * 1024;
 
 #[test]
 fn a_file_of_rejected_records_may_be_larger_than_the_memory() {
@@ -13,7 +13,7 @@ fn a_file_of_rejected_records_may_be_larger_than_the_memory() {
     std::fs::write(&config, "[input]\ntopic = \"t\"\n").expect("written");
     let mut file = std::fs::File::create(&records).expect("a file");
     let line = format!("{}\n", "x".repeat(99_999));
-    for _ in 0..1500 {
+    for _ in 0..2000 {
         file.write_all(line.as_bytes()).expect("written");
     }
     let tried = Command::new("sh")
@@ -24,7 +24,7 @@ fn a_file_of_rejected_records_may_be_larger_than_the_memory() {
         .expect("sh");
     let (out, err) = (String::from_utf8_lossy(&tried.stdout), String::from_utf8_lossy(&tried.stderr));
     assert!(tried.status.success(), "{err}");
-    assert_eq!(out.lines().filter(|line| line.starts_with("{\"dead_letter\":")).count(), 1500);
+    assert_eq!(out.lines().filter(|line| line.starts_with("{\"dead_letter\":")).count(), 2000);
 }
 
 /// Nodes compile and evaluate on threads with twice this stack. This is no unit test, because those are not optimised.

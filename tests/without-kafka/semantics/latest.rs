@@ -119,15 +119,15 @@ fn a_step_of_the_clock_brings_the_last_change_of_the_valve_and_no_old_one() {
 }
 
 #[test]
-fn a_clock_that_is_set_back_within_a_batch_hides_no_change_of_the_valve() {
-    let at = |second, metric, value| ("p", metric, if second < 200 { second } else { second - 3600 }, value);
+fn a_clock_that_is_corrected_within_a_batch_hides_no_change_of_the_valve() {
+    let at = |second, metric, value| ("p", metric, if second < 200 { second + 1300 } else { second }, value);
     let flows = (0..1200).step_by(30).map(|second| at(second, "flow", 0.0));
     let batch = Vec::from_iter(flows.chain([at(0, "valve", 0.0), at(300, "valve", 1.0)]));
     let live = (1..)
         .zip((1200..1500).step_by(30))
         .map(|(offset, second)| record(0, offset, second, &[at(second, "flow", 0.0)]));
     let records = record(0, 0, 1200, &batch) + &live.collect::<String>();
-    assert_eq!(events(&format!("{DRY}for = '2m'"), &records), [r#"p raised -2220 {"flow":0,"valve":1}"#]);
+    assert_eq!(events(&format!("{DRY}for = '2m'"), &records), [r#"p raised 1200 {"flow":0,"valve":1}"#]);
 }
 
 #[test]

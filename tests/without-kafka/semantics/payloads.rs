@@ -48,7 +48,7 @@ pub(super) fn advice(settings: &str, records: &str) -> String {
 
 #[test]
 fn a_total_that_falls_back_after_a_power_cut() {
-    let values = [(0, 50.0), (900, 51.0), (1800, 52.0), (2700, 50.5), (3000, 51.5), (3600, 52.5), (7300, 53.0)];
+    let values = [(0, 50.0), (900, 51.0), (1800, 52.0), (2700, 50.5), (3000, 51.5), (3600, 52.5), (7600, 53.0)];
     assert_eq!(
         windows("[output.increase]\nfalls_back = true", &readings(&values), "increase"),
         ["m value 0 4", "m value 1 0"]
@@ -133,7 +133,8 @@ fn devices_as_member_names_with_arrays_of_readings() {
     let settings =
         format!("each = '/*/*'\ndevice.expression = 'names[0]'\n{values} = '/values'\n[window]\ngrace = '1h'");
     assert_eq!(windows(&settings, &records, "sum"), ["A t -1 6", "A t 0 2", "B t 0 10"]);
-    assert_eq!(advice(&settings, &records), "");
+    let repeats = advice(&settings, &records);
+    assert!(repeats.starts_with("note: 1 readings repeat") && repeats.lines().count() == 1, "{repeats}");
     let first = format!("unnest = ['']\ndevice.from = 'member'\ntime.pointer = '/0/ts'\n{values} = '/0/values'");
     assert!(advice(&first, &records).contains("not read, such as \"/*/1/values/t\""));
     assert!(proposed(&records).contains("# UNSURE: parts of a batch are not read"));
@@ -145,7 +146,7 @@ fn on_and_off() {
         (0, r#"{"state":"OFF"}"#),
         (900, r#"{"state":"ON"}"#),
         (1800, r#"{"state":"OFF"}"#),
-        (3600, r#"{"state":"ON"}"#),
+        (3900, r#"{"state":"ON"}"#),
     ];
     let settings = r#"device.from = 'key'
         time.from = 'record'
@@ -168,7 +169,7 @@ fn import_and_export_from_one_signed_value() {
     let settings = "value = [{ name = 'in', pointer = '/value', expression = 'math.greatest(value, 0)' },\n\
         { name = 'out', pointer = '/value', expression = 'math.greatest(-value, 0)' }]\n\
         [output.time_weighted_mean]\nhold = '1h'\nintegral = '1h'";
-    let values = readings(&[(0, 400.0), (1800, -1000.0), (2700, 0.0), (3600, 0.0)]);
+    let values = readings(&[(0, 400.0), (1800, -1000.0), (2700, 0.0), (3900, 0.0)]);
     assert_eq!(windows(settings, &values, "integral"), ["m in 0 200", "m out 0 250"]);
 }
 
@@ -219,7 +220,7 @@ fn merged_and_split_series_are_reported() {
     assert!(
         advice("", &readings(&[(0, 1.0), (0, 2.0)])).contains("such as 1 and 2 for metric \"value\" of device \"m\"")
     );
-    assert_eq!(advice("", &readings(&[(0, 1.0), (0, 1.0), (1, 2.0)])), "");
+    assert!(advice("", &readings(&[(0, 1.0), (0, 1.0), (1, 2.0)])).starts_with("note: 1 readings repeat"));
     let misspelt = "value = [{ name = 'a', pointer = '/value' }, { name = 'b', expression = 'body.valeu' }]";
     assert!(advice(misspelt, &readings(&[(0, 1.0)])).contains("no record has the fields of input.value \"b\""));
 }
@@ -250,7 +251,7 @@ fn a_changed_expression_applies_from_the_next_window_and_no_step_crosses_the_cha
     let settings = |factor| {
         format!("value = [{{ name = 'kwh', pointer = '/value', expression = 'value * {factor}' }}]\n[output.increase]")
     };
-    let values = [(0, 10.0), (600, 11.0), (1200, 12.0), (3700, 13.0), (4000, 14.0), (7300, 15.0)];
+    let values = [(0, 10.0), (600, 11.0), (1200, 12.0), (3700, 13.0), (4000, 14.0), (7600, 15.0)];
     let mut lines: Vec<_> = readings(&values).lines().map(str::to_owned).collect();
     lines.insert(2, json!({"partition": 0, "settings": format!("[input]\ntopic = 't'\n{}", settings(10))}).to_string());
     assert_eq!(windows(&settings(1), &lines.join("\n"), "increase"), ["m kwh 0 2", "m kwh 1 10"]);

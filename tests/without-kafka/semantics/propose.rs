@@ -320,7 +320,7 @@ fn of_the_envelopes_of_the_field_only_measurements_are_proposed() {
 }
 
 #[test]
-fn names_in_the_data_become_metrics_and_bad_quality_is_left_out() {
+fn names_in_the_data_become_metrics_and_a_filter_on_quality_is_only_suggested() {
     let payload = r#"{"site":"x","values":[{"sensor_id":"a","name":"temp","v":2{n},"quality":"good","t":{s}},
         {"sensor_id":"a","name":"hum","v":6{n},"quality":"good","t":{s}},{"sensor_id":"a","name":"hum","v":0,"quality":"bad","t":{s}}]}"#;
     let text = proposed(&records("", &payload.replace('\n', " ")));
@@ -330,10 +330,10 @@ fn names_in_the_data_become_metrics_and_bad_quality_is_left_out() {
         "[input.time] pointer = \"/t\" unit = \"s\"",
         "[[input.value]] name = \"v\" name_pointer = \"/name\" pointer = \"/v\"",
         "[[input.label]] name = \"site\" pointer = \"/site\" from = \"document\"",
-        "[[input.keep]] pointer = \"/quality\" equals = [\"good\"]",
     ];
     assert_eq!(settings(&text), wanted, "{text}");
-    assert!(text.contains("counted 12, missing 6 of 18 readings"), "{text}");
+    assert!(text.contains("counted 18 of 18 readings"), "{text}");
+    assert!(text.contains("# [[input.keep]]\n# pointer = \"/quality\"\n# equals = [\"good\"]"), "{text}");
 }
 
 #[test]

@@ -32,6 +32,9 @@ fn assert_replays(program: &str, seed: u64, scenario: &Scenario, rules_version: 
     assert_eq!(counters["counted"], partition.active.counters().counted, "{context}");
 }
 
+/// The longest time between two readings of a device that reports regularly, in minutes.
+const INTERVAL_MAX: i64 = 60;
+
 #[test]
 fn the_previous_rules_give_the_results_of_the_released_program() {
     let Some(program) = hotspare_harness::release("b9935ba") else { return };
@@ -65,14 +68,20 @@ fn a_series_with_a_failing_label_moves_the_retention_cutoff_like_any_other() {
 }
 
 #[test]
-fn the_results_and_their_times_are_those_of_the_previous_release() {
+fn the_results_are_those_of_the_previous_release_and_at_most_one_reading_later() {
     for seed in seeds(40) {
         let scenario = Scenario::draw(seed);
         let found = scenario.run(if scenario.upgrade.is_some() { PREVIOUS_RULES_VERSION } else { RULES_VERSION });
         let released = Scenario { upgrade: None, ..scenario.clone() }.run(PREVIOUS_RULES_VERSION);
         for key @ (device, stream) in found.results.keys().chain(released.results.keys()) {
             let [found, released] = [&found, &released].map(|run| run.stream(device, *stream));
-            assert_eq!(found, released, "seed {seed}, {key:?}, {}", scenario.describe());
+            let context = format!("seed {seed}, {key:?}, {}\n{found:?}\n{released:?}", scenario.describe());
+            assert_eq!(found.len(), released.len(), "{context}");
+            for ((minute, result), (minute_before, result_before)) in found.iter().zip(released.iter()) {
+                // The last reading of a bridge's buffer waits for the next one.
+                let delay_max = if scenario.is_append_time { 0 } else { INTERVAL_MAX };
+                assert!(result == result_before && (0..=delay_max).contains(&(minute - minute_before)), "{context}");
+            }
         }
     }
 }

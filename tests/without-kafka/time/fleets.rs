@@ -1,6 +1,6 @@
 //! Random fleets and faults, judged by the ledger.
 
-use hotspare_fleet::ledger::fleet::Fleet;
+use hotspare_fleet::ledger::fleet::{Fleet, Reading};
 use hotspare_fleet::ledger::settings::{DrawnSettings, pick};
 use hotspare_fleet::ledger::{Ledger, Sent, Stage, alarms};
 use rand::{Rng as _, SeedableRng as _};
@@ -54,7 +54,7 @@ impl Scenario {
     }
 
     fn toml(&self) -> String {
-        self.settings.toml() + if self.has_alarms { alarms::RULES } else { "" }
+        self.settings.toml_for_batches() + if self.has_alarms { alarms::RULES } else { "" }
     }
 
     fn run(&self) -> Result<(), String> {
@@ -80,8 +80,12 @@ impl Scenario {
                 (_, 15_000) => fleet.scrap_one(),
                 _ => {}
             }
-            for reading in fleet.due(now_ms) {
-                unread.push((now_ms, reading.clone()));
+            let due = fleet.due(now_ms);
+            // The previous rules take a batch in the order in which it is written.
+            let batch_max = if fault == Fault::Upgrade && now_ms <= fault_ms { 1 } else { usize::MAX };
+            let records = Reading::records(&due).flat_map(|readings| readings.chunks(batch_max));
+            unread.extend(records.map(|readings| (now_ms, readings.to_vec())));
+            for reading in due {
                 ledger.record(Sent { reading, arrival_ms: now_ms..=now_ms, offset: 0, outages_ms });
                 partition.seen.last_record_ms = Some(now_ms);
             }
@@ -89,9 +93,10 @@ impl Scenario {
                 Fault::KafkaDown if (fault_ms..fault_ms + OUTAGE_MS).contains(&now_ms) => continue,
                 Fault::Transactions if (now_ms - BEGIN_MS) % TRANSACTION_MS != 0 => partition.observe(),
                 _ => {
-                    for (sent_ms, reading) in unread.drain(..) {
-                        let timestamp_ms = if self.is_append_time { sent_ms } else { reading.time_ms };
-                        partition.read(timestamp_ms, &reading.json());
+                    for (sent_ms, readings) in unread.drain(..) {
+                        let timestamp_ms =
+                            if self.is_append_time { sent_ms } else { readings[readings.len() - 1].time_ms };
+                        partition.read(timestamp_ms, &Reading::batch_json(&readings));
                     }
                     partition.prove();
                 }

@@ -223,5 +223,5 @@ impl Partition {
 }
 
 fn new_tenure(now_ms: i64) -> InputObservation {
-    InputObservation { now_ms, since_ms: now_ms, interruption_ms: None, last_record_ms: None }
+    InputObservation { now_ms, since_ms: now_ms, interruption_ms: None, last_record_ms: None, grown_ms: None }
 }

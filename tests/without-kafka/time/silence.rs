@@ -98,7 +98,7 @@ fn a_hold_is_bounded_and_off_by_default() {
 
 #[test]
 fn a_topic_is_not_silent_without_timeouts_or_steady_traffic() {
-    for (settings, period) in [("", 1), (GUIDE, 29)] {
+    for (settings, period) in [("[window]\nidle_close = 'off'", 1), (GUIDE, 29)] {
         let mut partition = Partition::new(&format!("max_outage = '6h'\n{settings}"), RULES_VERSION);
         feed(&mut partition, &["a"], (0..200).step_by(period));
         assert_eq!((offline_at(&mut partition, 300), partition.silence), (usize::from(period > 1), None));

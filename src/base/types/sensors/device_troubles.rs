@@ -14,6 +14,9 @@ const EXAMPLES_MAX: usize = 3;
 pub struct DeviceTroubles {
     /// The devices whose recent readings were all late or rejected, by reason.
     pub refused: BTreeMap<String, AffectedDevices>,
+    /// The devices whose recent values were all missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub valueless: Option<AffectedDevices>,
     /// The devices for which the expression of a label fails, by label.
     pub failing_labels: BTreeMap<String, AffectedDevices>,
     /// The devices with a counter in `never_restarts` that has been below its last good total for a day, by metric.
@@ -38,6 +41,7 @@ impl DeviceTroubles {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.refused.is_empty()
+            && self.valueless.is_none()
             && self.failing_labels.is_empty()
             && self.low_counters.is_empty()
             && self.incomplete.is_empty()
@@ -54,8 +58,20 @@ impl DeviceTroubles {
         })
     }
 
+    #[must_use]
+    pub fn describe_valueless(&self) -> Option<String> {
+        Some(format!(
+            "all recent values of {} are missing, so no window counts them and no condition sees them. Repair: check the sensors; \
+             a silent rule with sign_of_life = \"counted_reading\" raises an alarm for this",
+            self.valueless.as_ref()?
+        ))
+    }
+
     /// Adds the devices of other partitions.
     pub fn merge(&mut self, other: &Self) {
+        if let Some(devices) = &other.valueless {
+            self.valueless.get_or_insert_default().merge(devices);
+        }
         let pairs = [
             (&mut self.refused, &other.refused),
             (&mut self.failing_labels, &other.failing_labels),

@@ -56,6 +56,7 @@ pub(super) fn failures(view: &View, findings: &mut Vec<Finding>) {
     for text in all.device_troubles.describe_low_counters() {
         findings.push(Finding::note(Problem::CounterStaysLow, text));
     }
+    findings.extend(all.device_troubles.describe_valueless().map(|text| Finding::note(Problem::DevicesRefused, text)));
     for (reason, devices) in all.device_troubles.refused {
         let text = format!("all recent readings of {devices} are refused as {reason}. Repair: {}", repair(&reason));
         findings.push(Finding::note(Problem::DevicesRefused, text));
@@ -67,6 +68,18 @@ pub(super) fn failures(view: &View, findings: &mut Vec<Finding>) {
         );
         findings.push(Finding::note(Problem::LabelFailing, text));
     }
+}
+
+/// Says from when windows are complete, for as long as a monthly window from the cluster's start can be open.
+pub(super) fn partial_windows(view: &View, now: WallTime) -> Option<Finding> {
+    const NOTED_MS: i64 = 35 * 86_400_000;
+    let recent = view.live_replicas().filter_map(|it| it.cut_input).filter(|cut| now.0 - cut.started_ms < NOTED_MS);
+    let until = WallTime(recent.filter_map(|cut| cut.partial_until_ms).max()?);
+    let text = format!(
+        "Kafka had deleted input before this cluster started. Windows that start after {until} are complete; earlier ones that may \
+         lack readings have \"partial\":true"
+    );
+    Some(Finding::note(Problem::WindowsPartial, text))
 }
 
 /// Describes each input topic that has fallen silent. Without `max_outage` that is only a note, because the fleet may be asleep.

@@ -61,6 +61,7 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     findings.extend(refused_input(document).map(|text| Finding::new(Problem::InputRefused, text)));
     kafka::report(&snapshot.view, &mut findings);
     findings.extend(readings::silent_inputs(&snapshot.view));
+    findings.extend(readings::partial_windows(&snapshot.view, snapshot.at));
     readings::failures(&snapshot.view, &mut findings);
     findings
         .extend(document.delivery.iter().flat_map(super::delivery::problems).map(|it| Finding::new(it.code, it.text)));

@@ -125,10 +125,11 @@ fn rebased_settings(config: &Config, checkpoint: &CheckpointFile) -> Result<Arc<
     let settings = settings_of(config, header.semantics_hash, header.origin.as_ref())
         .and_then(|settings| settings.rebased(&config.input.topic))
         .ok_or_else(|| BackupError::Refused(format!("\"{path}\" has settings that this version does not know")))?;
-    if settings.settings_hash() == config.settings().settings_hash() {
+    let configured = config.settings().beside(&settings);
+    if settings.settings_hash() == configured.settings_hash() {
         return Ok(Arc::new(settings));
     }
-    let keys: Vec<_> = settings.differences(config.settings()).into_iter().map(|difference| difference.key).collect();
+    let keys: Vec<_> = settings.differences(&configured).into_iter().map(|difference| difference.key).collect();
     Err(BackupError::Refused(format!(
         "\"{path}\" was computed with other settings: {}. Repair: configure the values that hotspare state inspect shows",
         keys.join(", ")

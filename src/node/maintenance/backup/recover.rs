@@ -157,6 +157,7 @@ fn settings_after_discard(
         Some(older) if older.rules_version() < settings.rules_version() => {
             older.without_lineage().map_or(settings, Arc::new)
         }
+        Some(stored) if !has_commit => settings.beside(stored),
         // Nothing shows that the upgrade is finalized. If it is, the active switches to the current rules.
         None if !has_commit => settings.at_format_level(PREVIOUS_FORMAT_LEVEL).unwrap_or(settings),
         _ => settings,

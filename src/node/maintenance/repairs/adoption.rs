@@ -14,8 +14,13 @@ use super::{MaintenanceError, refuse};
 use crate::recorded_settings::recorded_settings;
 use crate::topics::{RepairPlan, Severity, TopicsError, ensure};
 
-const NEEDS_IDLE_CLOSE: &str = "some devices will move to other partitions, and nothing would close the windows that they leave \
-    open. Repair: set window.idle_close, then hotspare config apply";
+/// Whose new partitions are adopted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    AllTopics,
+    /// The topics that the cluster reads already.
+    KnownTopics,
+}
 
 /// What each partition of a cluster reads, as far as that is recorded.
 pub type KnownInputs = Vec<Option<InputPartition>>;
@@ -54,6 +59,7 @@ pub fn known_inputs(
 pub fn plan(
     log: &dyn Log,
     config: &Config,
+    scope: Scope,
     assigned: impl FnOnce() -> Result<KnownInputs, MaintenanceError>,
 ) -> Result<Adoption, MaintenanceError> {
     let failed = |error| TopicsError::new(config, error);
@@ -68,13 +74,12 @@ pub fn plan(
         report.inputs.retain(|topic, count| {
             let adopted = known.iter().flatten().filter(|input| input.topic == *topic).count();
             let mut problems = report.problems.iter().filter(|it| it.topic == *topic && it.severity == Severity::Fatal);
-            let obstacle = match problems.next() {
-                _ if adopted >= *count as usize => None,
-                Some(problem) => Some(problem.to_string()),
-                None => (adopted > 0 && !settings.closes_idle_windows())
-                    .then(|| format!("\"{topic}\" has grown, so {NEEDS_IDLE_CLOSE}")),
-            };
-            obstacle.map(|obstacle| adoption.notes.push(obstacle)).is_none()
+            if adopted == 0 && scope == Scope::KnownTopics {
+                return false;
+            }
+            let obstacle = problems.next().filter(|_| adopted < *count as usize);
+            adoption.notes.extend(obstacle.map(ToString::to_string));
+            obstacle.is_none()
         });
         adoption.inputs = InputPartition::number(known, &report.inputs);
         adoption.count = adoption.inputs.len().try_into().unwrap_or(u32::MAX);
@@ -86,9 +91,6 @@ pub fn plan(
         let Some(count) = report.partitions else {
             return refuse(format!("the input topic \"{}\" does not exist", settings.topic()));
         };
-        if !settings.closes_idle_windows() {
-            return refuse(NEEDS_IDLE_CLOSE);
-        }
         adoption.count = count;
     }
     adoption.repairs = report.growth(adoption.count);

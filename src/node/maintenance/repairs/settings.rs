@@ -128,7 +128,7 @@ pub fn plan_apply(config: &Config, outdated: &[Arc<Settings>]) -> Result<Configu
         return refuse(why);
     }
     let before = outdated.first().map(|cluster| format!("{:016x}", cluster.settings_hash()));
-    Ok(Configure { settings: config.settings().settings_json(), before })
+    Ok(Configure { settings: config.settings().to_json(), before })
 }
 
 /// Creates the topics for alarms and the device table, if the configuration needs them and allows that.
@@ -160,12 +160,13 @@ pub fn read_settings(config: &Config) -> Result<ClusterSettings, LogError> {
     for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {
         let (newest, settings) = block_on(effective_settings::<Store>(&log, own, partition))?;
         result.rules.extend(rules(&settings).map(|rules| format!("partition {partition}: {rules}")));
+        let wanted = own.beside(&settings);
         let comparison = match newest.map(|newest| newest.progress.semantics_hash) {
             None => Comparison::NoCommit,
             Some(hash) if hash != settings.hash() => Comparison::Unrecorded,
-            Some(_) if settings.settings_hash() == own.settings_hash() => Comparison::Same,
+            Some(_) if settings.has_same_values(&wanted) => Comparison::Same,
             Some(_) => {
-                let differences = differences(&settings, own);
+                let differences = differences(&settings, &wanted);
                 result.other.insert(settings.topic().to_owned(), settings);
                 Comparison::Different(differences)
             }

@@ -15,7 +15,7 @@ use hotspare_cluster_agent::JoinError;
 use hotspare_cluster_core::operation::{Operation, OperationKind, OperationRequest, OperationResponse, TokenHash};
 use hotspare_types::units::Timespan;
 use hotspare_types::{OperationId, Slot};
-use hotspare_windows::settings::Settings;
+use hotspare_windows::settings::{RULES_FORMAT_LEVEL, Settings};
 use serde::de::DeserializeOwned;
 
 use super::Shared;
@@ -41,7 +41,7 @@ pub(super) async fn start(
         Ok(body) if body.dry_run => access::check_reader(&shared, token_hash(&headers), Some(from))?,
         _ => shared.auth.check(&headers, Some(from), route.role)?,
     };
-    let request = resolve(&shared, route, body?)?;
+    let request = resolve(&shared, route, body?).await?;
     let request_id = headers.get("idempotency-key").map(|id| id.to_str().unwrap_or_default().trim().to_owned());
     if request_id.as_ref().is_some_and(|id| id.is_empty() || id.len() > 200) {
         return Err(HttpError::bad_request("Idempotency-Key must have 1 to 200 visible characters"));
@@ -53,7 +53,7 @@ pub(super) async fn start(
 /// Describes each setting that the request changes, for the history.
 async fn changed_settings(shared: &Shared, request: &OperationRequest) -> Option<Vec<String>> {
     let OperationKind::Configure { settings, .. } = &request.kind else { return None };
-    let new = Settings::from_json(settings.parse().ok()?).ok()?;
+    let new = Arc::new(Settings::from_json(settings.parse().ok()?).ok()?).without_window_defaults();
     let value = |value: Option<String>| value.unwrap_or_else(|| "unset".to_owned());
     let differences = shared.source.settings().await?.differences(&new).into_iter();
     Some(differences.map(|it| format!("{}: {} → {}", it.key, value(it.one), value(it.other))).collect())
@@ -67,11 +67,11 @@ pub(super) async fn preflight(
     let route =
         operations::route(&name).ok_or_else(|| HttpError::not_found(format!("unknown operation \"{name}\"")))?;
     let body = route.preflight_body(&Parameters::of(&uri)?.0).map_err(HttpError::bad_request)?;
-    submit(&shared, resolve(&shared, route, body)?, None).await
+    submit(&shared, resolve(&shared, route, body).await?, None).await
 }
 
 /// Calls [`Route::resolve`], then checks that this node allows a requested drill and that submitted settings are valid.
-fn resolve(shared: &Shared, route: &Route, body: Body) -> Result<OperationRequest, HttpError> {
+async fn resolve(shared: &Shared, route: &Route, body: Body) -> Result<OperationRequest, HttpError> {
     let mut kind = route.resolve(&body, &shared.source.view()).map_err(HttpError::bad_request)?;
     if matches!(kind, OperationKind::Drill { .. })
         && let Some(why) = shared.options.drill_refusal
@@ -83,7 +83,7 @@ fn resolve(shared: &Shared, route: &Route, body: Body) -> Result<OperationReques
             let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
             HttpError::bad_request(format!("settings: {}", errors.join("; ")))
         })?;
-        *settings = compiled.settings_json().to_string();
+        *settings = with_omitted_keys(shared, Arc::new(compiled)).await?.settings_json().to_string();
     }
     Ok(OperationRequest {
         kind,
@@ -93,6 +93,21 @@ fn resolve(shared: &Shared, route: &Route, body: Body) -> Result<OperationReques
         dry_run: body.dry_run,
         changes: Vec::new(),
     })
+}
+
+/// Decides what an omitted `grace` or `idle_close` means.
+async fn with_omitted_keys(shared: &Shared, requested: Arc<Settings>) -> Result<Arc<Settings>, HttpError> {
+    let without_defaults = requested.without_window_defaults();
+    // Until the upgrade is finalized, the client may be the previous release, which omits `0s` and `off`.
+    if Arc::ptr_eq(&without_defaults, &requested) || shared.source.view().format_level < RULES_FORMAT_LEVEL {
+        return Ok(without_defaults);
+    }
+    match shared.source.settings().await {
+        Some(cluster) => Ok(requested.beside(&cluster)),
+        None => {
+            Err(HttpError::unavailable("kafka", "the cluster's settings cannot be read from Kafka. Repair: try again"))
+        }
+    }
 }
 
 async fn submit(shared: &Shared, request: OperationRequest, token: Option<TokenHash>) -> Result<Response, HttpError> {

@@ -140,7 +140,7 @@ async fn scrape(State(shared): State<Arc<Shared>>) -> Response {
         history_known: health.is_history_known(),
         per_partition: options.per_partition,
         settings: &options.reported,
-        configured_hash: health.config().settings_hash,
+        configured_hash: health.file_settings(None).map_or(0, |settings| settings.settings_hash()),
         devices_split: snapshot.devices_split,
         kafka_age: health.kafka_contact_age(),
         tick_age: health.tick_age(),

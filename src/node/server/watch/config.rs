@@ -29,7 +29,7 @@ pub(crate) fn start(running: Arc<Config>, health: Arc<Health>, check_files: Chec
             thread::sleep(READ_EVERY);
             let contents = std::fs::read(&path).ok();
             if known != contents || loaded_at.elapsed() >= LOAD_EVERY {
-                health.set_config(reload(&running, health.config(), check_files));
+                health.set_config(reload(&running, &health, check_files));
                 known = contents;
                 loaded_at = Instant::now();
             }
@@ -38,8 +38,9 @@ pub(crate) fn start(running: Arc<Config>, health: Arc<Health>, check_files: Chec
     services::spawn_thread("config-watch", watch).map(drop)
 }
 
-/// Logs what differs from `before`.
-fn reload(running: &Config, before: LoadedConfig, check_files: CheckFiles) -> LoadedConfig {
+/// Logs what differs from the last load.
+fn reload(running: &Config, health: &Health, check_files: CheckFiles) -> LoadedConfig {
+    let before = health.config();
     let config = match load(running, check_files) {
         Ok(config) => config,
         Err(errors) => {
@@ -49,8 +50,7 @@ fn reload(running: &Config, before: LoadedConfig, check_files: CheckFiles) -> Lo
             return LoadedConfig { errors: Some(errors), ..before };
         }
     };
-    let settings_hash = config.settings().settings_hash();
-    if settings_hash != before.settings_hash {
+    if health.set_file_settings(config.settings()) {
         tracing::info!("the settings in the configuration file have changed; hotspare config apply applies them");
     }
     let changed = &settings(running) ^ &settings(&config);
@@ -59,7 +59,7 @@ fn reload(running: &Config, before: LoadedConfig, check_files: CheckFiles) -> Lo
     if !keys.is_empty() && keys != before.restart_keys {
         tracing::warn!(?keys, "these changes of the configuration file take effect when this node restarts");
     }
-    LoadedConfig { settings_hash, restart_keys: keys, errors: None }
+    LoadedConfig { restart_keys: keys, errors: None }
 }
 
 fn load(running: &Config, check_files: CheckFiles) -> Result<Config, String> {

@@ -1,4 +1,4 @@
-//! Watches which topics and partitions the input has, in a cluster with several input topics.
+//! Watches which topics and partitions the input has, and adopts new ones.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -11,13 +11,14 @@ use hotspare_config::Config;
 use hotspare_kafka::{Log, LogError, Topic};
 use hotspare_maintenance::recorded_settings::recorded_settings;
 use hotspare_maintenance::repairs::MaintenanceError;
-use hotspare_maintenance::repairs::adoption::{self, known_inputs};
+use hotspare_maintenance::repairs::adoption::{self, Scope, known_inputs};
 use hotspare_os::services;
 use hotspare_os::sync::Mutex;
 use hotspare_os::thread;
 use hotspare_types::{InputPartition, PartitionId, Problem, ProblemReport};
-use hotspare_windows::settings::Settings;
+use hotspare_windows::settings::{RULES_FORMAT_LEVEL, Settings};
 
+use super::growth::{self, Growth};
 use crate::replication::Statuses;
 
 const TICK: Duration = Duration::from_millis(250);
@@ -44,6 +45,9 @@ pub(crate) struct InputWatch {
     pub(crate) cluster: Cluster,
     pub(crate) statuses: Statuses,
     pub(crate) findings: SharedFindings,
+    /// Why the last automatic adoption has failed.
+    pub(crate) adoption_problem: Arc<Mutex<Option<ProblemReport>>>,
+    pub(crate) settled_partitions: super::moves::SettledPartitions,
     pub(crate) runtime: tokio::runtime::Handle,
 }
 
@@ -99,9 +103,28 @@ impl InputWatch {
         Ok(InputFindings { partitions, proposed, retired: input.retired.clone(), warnings })
     }
 
-    fn adopt(&self, view: &View) -> Result<(), MaintenanceError> {
+    /// Holds the silence in grown topics. Returns what the leader should adopt, if there is anything.
+    fn follow_growth(&self, settings: &Settings, view: &View, growth: &mut Growth) -> Option<Scope> {
+        let topics = growth::counts(view, settings.has_several_topics());
+        let mut settled = view.live_reports().filter_map(|report| report.settled_partitions);
+        // A leader of the previous release would never end the hold.
+        if view.format_level >= RULES_FORMAT_LEVEL {
+            growth.observe(&topics, settled.any(|count| count as usize >= view.partitions.len()), Instant::now());
+        }
+        let topic_of = |partition| if settings.has_several_topics() { view.topic_of(partition) } else { "" };
+        self.statuses.set_growth(|partition| growth.grown_at(topic_of(partition)));
+        let has_grown = topics.values().any(|counts| counts.existing > counts.adopted);
+        match self.config.input.adopt_automatically {
+            _ if !view.is_leader || view.partitions.is_empty() => None,
+            Some(true) if has_grown || !view.proposed_inputs().is_empty() => Some(Scope::AllTopics),
+            None if has_grown => Some(Scope::KnownTopics),
+            _ => None,
+        }
+    }
+
+    fn adopt(&self, view: &View, scope: Scope) -> Result<(), MaintenanceError> {
         let assigned: Vec<_> = view.partitions.iter().map(|partition| partition.input.clone()).collect();
-        let plan = adoption::plan(&*self.log, &self.config, || Ok(assigned))?;
+        let plan = adoption::plan(&*self.log, &self.config, scope, || Ok(assigned))?;
         plan.repairs.iter().try_for_each(|repair| hotspare_maintenance::topics::repair(&self.config, repair))?;
         let kind = OperationKind::AdoptPartitions { count: plan.count, inputs: plan.inputs };
         let by = view.slot.clone();
@@ -118,21 +141,11 @@ impl InputWatch {
     }
 
     /// Returns the pause until the next look.
-    fn update(&self, settings: &Arc<Settings>) -> Result<Duration, LogError> {
-        let view = self.cluster.view();
-        let mut findings = self.look(settings, &view)?;
+    fn update(&self, settings: &Arc<Settings>, view: &View) -> Result<Duration, LogError> {
+        let mut findings = self.look(settings, view)?;
         if !view.partitions.is_empty() && !self.config.node.replicas {
             // Without replicas, the node does not learn of new settings.
             findings = InputFindings::default();
-        }
-        let may_adopt = self.config.input.adopt_automatically && view.is_leader && !view.partitions.is_empty();
-        if may_adopt
-            && !view.proposed_inputs().is_empty()
-            && let Err(error) = self.adopt(&view)
-        {
-            findings
-                .warnings
-                .push(Problem::PartitionsNotAdopted.report(format!("automatic adoption has failed: {error}")));
         }
         *self.findings.lock() = Some(findings);
         if view.partitions.is_empty() {
@@ -148,13 +161,26 @@ impl InputWatch {
 fn run(watch: &Weak<InputWatch>, mut settings: Arc<Settings>) {
     let mut due_at = Instant::now();
     let mut looked_with = None;
+    let mut growth = Growth::default();
+    let mut adopted_at = None;
     while let Some(watch) = watch.upgrade() {
+        let view = watch.cluster.view();
+        match watch.follow_growth(&settings, &view, &mut growth) {
+            None => *watch.adoption_problem.lock() = None,
+            Some(scope) if adopted_at.is_none_or(|at| Instant::now() - at >= LIST_EVERY) => {
+                let text =
+                    watch.adopt(&view, scope).err().map(|error| format!("automatic adoption has failed: {error}"));
+                *watch.adoption_problem.lock() = text.map(|text| Problem::PartitionsNotAdopted.report(text));
+                adopted_at = Some(Instant::now());
+            }
+            Some(_) => {}
+        }
         let result = watch.follow_settings(&mut settings).and_then(|()| {
             let is_new = looked_with != Some(settings.settings_hash());
             if !settings.has_several_topics() {
                 *watch.findings.lock() = None;
             } else if is_new || Instant::now() >= due_at {
-                due_at = Instant::now() + watch.update(&settings)?;
+                due_at = Instant::now() + watch.update(&settings, &view)?;
                 looked_with = Some(settings.settings_hash());
             }
             Ok(())

@@ -6,11 +6,13 @@ mod plan;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_cluster_agent::{Cluster, PeerQuery};
 use hotspare_cluster_core::operation::{OperationKind, OperationRequest};
 use hotspare_cluster_core::view::{NodeView, View};
+use hotspare_os::sync::Mutex;
 use hotspare_os::wall_clock_ms;
 use hotspare_types::{PartitionId, ReplicaReport};
 
@@ -31,16 +33,26 @@ const OPERATION_POLL: Duration = Duration::from_millis(100);
 const MOVES_PER_OPERATION: usize = 2_000;
 const QUERY_PREFIX: &str = "holdings?from=";
 
-pub(crate) async fn run(cluster: Cluster, statuses: Statuses) -> Infallible {
+/// The value of [`NodeReport::settled_partitions`](hotspare_cluster_core::report::NodeReport::settled_partitions).
+pub(crate) type SettledPartitions = Arc<Mutex<Option<u32>>>;
+
+pub(crate) async fn run(cluster: Cluster, statuses: Statuses, settled: SettledPartitions) -> Infallible {
     let mut planners = BTreeMap::<String, Planner>::new();
+    let mut first_ends = BTreeMap::new();
     let mut pause = Duration::ZERO;
     loop {
         sleep(std::mem::take(&mut pause).clamp(SCAN_INTERVAL_MIN, SCAN_INTERVAL_MAX)).await;
+        let count = cluster.assignments().borrow().by_partition.len();
+        let mut is_settled = true;
         for (topic, partitions) in grown_topics(&cluster) {
             let view = cluster.view();
             if !view.is_leader {
                 planners.clear();
+                is_settled = false;
                 break;
+            }
+            for partition in &partitions {
+                is_settled &= has_read_first_records(&view, *partition, &mut first_ends);
             }
             let mut planner = planners.remove(&topic).unwrap_or_default();
             let mut versions = key_versions(&view, &partitions);
@@ -56,10 +68,12 @@ pub(crate) async fn run(cluster: Cluster, statuses: Statuses) -> Infallible {
                 }
             }
             pause += PAUSE_PER_HOLDING.saturating_mul(held.len().try_into().unwrap_or(u32::MAX));
+            is_settled &= versions.is_some();
             planner.begin_scan(versions);
             let plan = move || (planner.plan(held, wall_clock_ms(), Instant::now()), planner);
             let Ok((moves, planner)) = tokio::task::spawn_blocking(plan).await else { continue };
             planners.insert(topic, planner);
+            is_settled &= moves.is_empty();
             for moves in moves.chunks(MOVES_PER_OPERATION) {
                 let kind = OperationKind::ReleaseDevices { moves: moves.to_vec() };
                 if timeout(RELEASE_TIMEOUT, release(&cluster, &view, kind)).await.is_err() {
@@ -67,7 +81,16 @@ pub(crate) async fn run(cluster: Cluster, statuses: Statuses) -> Infallible {
                 }
             }
         }
+        if is_settled {
+            *settled.lock() = count.try_into().ok();
+        }
     }
+}
+
+/// Whether the active has read the input that the partition had when this node first looked. `first_ends` remembers that.
+fn has_read_first_records(view: &View, partition: PartitionId, first_ends: &mut BTreeMap<PartitionId, i64>) -> bool {
+    let position = active_report(view, partition).and_then(|it| it.next_input.zip(it.input_lag_records));
+    position.is_some_and(|(next, lag)| lag == 0 || next.0 >= *first_ends.entry(partition).or_insert(next.0 + lag))
 }
 
 /// All partitions of the topics that have grown while they were being read.

@@ -58,6 +58,8 @@ pub struct InputObservation {
     pub interruption_ms: Option<(i64, i64)>,
     /// When any partition of the input topic last got a record.
     pub last_record_ms: Option<i64>,
+    /// When the topic got more partitions, as long as silent devices may have moved to them.
+    pub grown_ms: Option<i64>,
 }
 
 /// How a state keeps time.

@@ -44,7 +44,8 @@ impl Contact {
     }
 
     fn renew(&mut self, now: Instant, next_due_at: Instant, now_ms: i64, has_traffic: bool) {
-        let first = InputObservation { now_ms, since_ms: now_ms, interruption_ms: None, last_record_ms: None };
+        let first =
+            InputObservation { now_ms, since_ms: now_ms, interruption_ms: None, last_record_ms: None, grown_ms: None };
         let (seen, due_at) = self.last.get_or_insert((first, now));
         self.fetching_since.get_or_insert(now);
         if now > *due_at + OVERDUE {
@@ -114,6 +115,12 @@ impl Contact {
         if let Some((seen, _)) = &mut self.last {
             seen.interruption_ms = Some((seen.now_ms, now_ms));
             seen.now_ms = now_ms;
+        }
+    }
+
+    pub(super) fn note_growth(&mut self, grown_ms: Option<i64>) {
+        if let Some((seen, _)) = &mut self.last {
+            seen.grown_ms = grown_ms;
         }
     }
 

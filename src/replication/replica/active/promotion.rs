@@ -46,6 +46,8 @@ pub(super) struct Promotion {
     /// What the old active has reported in a switchover.
     pub(super) predecessor: Option<HandoverResult>,
     pub(super) restarted: Option<(OperationId, InputRestart)>,
+    /// Whether the open batch marks an empty state as begun on a cut input.
+    pub(super) has_cut_input: bool,
 }
 
 /// A promotion that has fenced and caught up.
@@ -169,7 +171,8 @@ impl<M: StateMachine> Tenure<M> {
         stats.phases.fence = millis(fenced_at - begin);
         stats.phases.catch_up = millis(caught_up_at - fenced_at);
         stats.records_caught_up = u64::try_from(standby.newest().next().0 - applied_before.0).unwrap_or(0);
-        let promotion = Promotion { stats, turn, begin, caught_up_at, predecessor, restarted: None };
+        let promotion =
+            Promotion { stats, turn, begin, caught_up_at, predecessor, restarted: None, has_cut_input: false };
         let (chunks, input_bounds) = reads.map(|FirstReads { chunks, input_bounds }| (chunks, input_bounds)).unzip();
         let early_read = offsets.zip(chunks);
         Ok(Fenced { result, input, has_input, early_read, input_bounds, prefetched_for, promotion })
@@ -358,6 +361,22 @@ impl<M: StateMachine> Tenure<M> {
                 }
             };
             input.assign(self.partition, start)?;
+            let settings = Arc::clone(replica.settings());
+            let is_cut = first > Offset(0);
+            if self.retry_until_deadline(begin, || self.has_cut_input(&settings, is_cut)).await? {
+                let mut written_ms = None;
+                if is_cut {
+                    written_ms = Some(self.retry_until_deadline(begin, || self.write_time_ms(start..end)).await?);
+                }
+                if let Some(next) = replica.state().plan_cut_input(start, written_ms, hotspare_os::wall_clock_ms()) {
+                    if let Some(until) = next.partial_until() {
+                        tracing::warn!(partition = %self.partition, complete_after = %until,
+                            "kafka has deleted the start of the input; windows that start earlier are marked as partial");
+                    }
+                    replica.change_settings(next);
+                    fenced.promotion.has_cut_input = true;
+                }
+            }
             return Ok(start);
         };
         if let Some((operation, position)) = self.directives.read(Directive::requested_restart)

@@ -66,7 +66,7 @@ impl MachineSettings for NoSettings {
         Some(Self)
     }
 
-    fn differing_keys(&self, _: &Self) -> Vec<String> {
+    fn differing_keys(&self, _: &Arc<Self>) -> Vec<String> {
         Vec::new()
     }
 }

@@ -1,5 +1,8 @@
 //! Candidate readings, and the input data that `hotspare try --explain` shows for each.
 
+pub(crate) mod copies;
+
+use self::copies::Copied;
 use crate::InputRecord;
 use crate::decode::fault::{Fault, Position};
 use crate::decode::value::{self, Content, ValueError};
@@ -42,8 +45,11 @@ pub struct Candidate<'a> {
 impl Candidate<'_> {
     /// The device that the candidate names, whatever else is wrong with it.
     pub fn device(&self) -> Option<&str> {
-        let Evidence::Body(body) = &self.evidence else { return None };
-        body.device.ok()
+        match &self.evidence {
+            Evidence::Body(body) => body.device.ok(),
+            Evidence::Copied(copied) => copied.device(),
+            Evidence::Fault(_) | Evidence::Caused(..) => None,
+        }
     }
 
     /// The index of the first label of a reading whose expression has failed.
@@ -53,6 +59,7 @@ impl Candidate<'_> {
             Evidence::Body(BodyEvidence { failed_label: Some(index), .. }) if self.reading.is_ok() => {
                 Some(usize::from(*index))
             }
+            Evidence::Copied(copied) => copied.entry.failed_label.map(usize::from),
             _ => None,
         }
     }
@@ -60,12 +67,18 @@ impl Candidate<'_> {
     /// Describes the failure of [`Self::failed_label`].
     #[cold]
     pub fn why_label_failed(&self) -> String {
-        let Evidence::Body(body) = &self.evidence else { return String::new() };
-        body.sources.failure().unwrap_or_default()
+        match &self.evidence {
+            Evidence::Body(body) => body.sources.failure().unwrap_or_default(),
+            Evidence::Copied(copied) => copied.why_label_failed(),
+            Evidence::Fault(_) | Evidence::Caused(..) => String::new(),
+        }
     }
 
     /// The series and time of a candidate that is valid except that its value is missing. The value in the result is 0.
     pub fn missing_value(&self) -> Option<Reading<'_>> {
+        if let Evidence::Copied(copied) = self.evidence {
+            return (copied.entry.content == copies::Content::NoValue).then(|| copied.reading());
+        }
         let Evidence::Body(BodyEvidence { device, time_ms, value, .. }) = self.evidence else { return None };
         value?.error.filter(|error| error.outcome() == Outcome::Missing)?;
         let (device, metric, time_ms) = (device.ok()?, self.metric?, time_ms.ok()?);
@@ -75,6 +88,14 @@ impl Candidate<'_> {
     /// A candidate that was rejected only for its time, as a reading at `time_ms`. Also returns whether its value is missing.
     #[cold]
     pub fn with_time(&self, time_ms: i64) -> Option<(Reading<'_>, bool)> {
+        if let Evidence::Copied(copied) = self.evidence {
+            let is_missing = match copied.entry.content {
+                copies::Content::NoTime => false,
+                copies::Content::NoTimeOrValue => true,
+                _ => return None,
+            };
+            return Some((Reading { time_ms: timestamp::in_range(time_ms).ok()?, ..copied.reading() }, is_missing));
+        }
         let Evidence::Body(body @ BodyEvidence { time_ms: Err(_), excluded_by: None, .. }) = self.evidence else {
             return None;
         };
@@ -115,6 +136,8 @@ pub enum Evidence<'a> {
     /// A fault with the error message behind it.
     Caused(Fault, &'a str),
     Body(BodyEvidence<'a>),
+    /// What remains of the other kinds once the decoder has moved on.
+    Copied(Copied<'a>),
 }
 
 /// The device, time and value found for a candidate reading in syntactically valid input.

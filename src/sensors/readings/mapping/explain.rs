@@ -88,6 +88,9 @@ pub(crate) fn describe_record_time(record: &InputRecord<'_>) -> SourceDescriptio
 impl Candidate<'_> {
     /// Lists the fields that could be read: `device "a" from /device_id; metric "value" from /value; ...`.
     pub fn describe(&self) -> String {
+        if let Evidence::Copied(copied) = self.evidence {
+            return copied.texts().map(|texts| texts.description.clone()).unwrap_or_default();
+        }
         let Evidence::Body(body) = &self.evidence else { return String::new() };
         let mut parts = Vec::new();
         if let Ok(device) = body.device {
@@ -107,6 +110,7 @@ impl Candidate<'_> {
     pub fn why_no_reading(&self) -> Option<String> {
         let outcome = self.reading.as_ref().err()?;
         Some(match &self.evidence {
+            Evidence::Copied(copied) => copied.texts()?.why_no_reading.clone()?,
             Evidence::Fault(fault) => describe_fault(*fault),
             Evidence::Caused(fault, cause) => format!("{}: {cause}", describe_fault(*fault)),
             Evidence::Body(body) if body.excluded_by.is_some() => body.why_excluded(),

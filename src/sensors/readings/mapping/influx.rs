@@ -144,7 +144,7 @@ impl InputFormat for Influx {
     fn read(
         &self,
         scratch: &mut Scratch,
-        Resources { budget, .. }: Resources<'_>,
+        Resources { budget, has_several_times, .. }: Resources<'_>,
         settings: &InputSettings,
         record: &InputRecord<'_>,
         value: &[u8],
@@ -158,6 +158,9 @@ impl InputFormat for Influx {
         check_candidates(settings, values, &lines)?;
         if lines.pairs.len() > repetition::UNCHECKED_BODIES_MAX {
             check_repetition(settings, record, &lines)?;
+        }
+        if lines.nodes.len() > 1 {
+            has_several_times.set(true);
         }
         for (index, line) in (0..).zip(lines.iter()) {
             let line = match line {

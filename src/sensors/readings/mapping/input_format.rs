@@ -1,5 +1,7 @@
 //! The interface that each input format implements.
 
+use std::cell::Cell;
+
 use crate::InputRecord;
 use crate::canonical::Canonical;
 use crate::decode::codec::Schemas;
@@ -13,6 +15,8 @@ use crate::settings::compiled::InputSettings;
 pub(crate) struct Resources<'a> {
     pub(crate) schemas: &'a Schemas,
     pub(crate) budget: &'a RecordBudget,
+    /// The decoder sets this before the first candidate, unless it knows that all candidates have one time.
+    pub(crate) has_several_times: &'a Cell<bool>,
 }
 
 /// The compiled settings of one format, and its decoder.

@@ -70,7 +70,7 @@ impl InputFormat for Senml {
     fn read(
         &self,
         scratch: &mut Scratch,
-        Resources { budget, .. }: Resources<'_>,
+        Resources { budget, has_several_times, .. }: Resources<'_>,
         settings: &InputSettings,
         record: &InputRecord<'_>,
         value: &[u8],
@@ -89,6 +89,9 @@ impl InputFormat for Senml {
             if candidates > settings.readings_max {
                 return Err(Fault::TooMany { candidates });
             }
+        }
+        if entries.windows(2).any(|pair| (pair[0].base.time, pair[0].time) != (pair[1].base.time, pair[1].time)) {
+            has_several_times.set(true);
         }
         let mut is_empty = true;
         for (index, entry) in (0..).zip(entries) {

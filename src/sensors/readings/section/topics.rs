@@ -116,7 +116,7 @@ impl InputSection {
     pub fn check_topics(&self, errors: &mut Errors) {
         if !self.has_several_topics() {
             let keys = [("override", !self.overrides.is_empty()), ("retired", !self.retired.is_empty())];
-            for (key, is_set) in keys.into_iter().chain([("adopt_automatically", self.adopt_automatically)]) {
+            for (key, is_set) in keys {
                 errors.out_of_place(&format!("input.{key}"), is_set, "input.topics or input.topic_pattern");
             }
             return;

@@ -135,6 +135,9 @@ pub struct Alarms {
     retention_ms: Option<i64>,
     /// The value of `input.alarm_retention`.
     pub(crate) extra_retention_ms: i64,
+    pub(crate) is_retention_written: bool,
+    /// Whether a subject with an open alarm is never forgotten.
+    pub(crate) keeps_open_alarms: bool,
     longest_wait_ms: i64,
     /// Whether some rule has `only`.
     pub(crate) has_filters: bool,
@@ -185,6 +188,8 @@ impl Alarms {
             metrics,
             retention_ms,
             extra_retention_ms: EXTRA_RETENTION_MS,
+            is_retention_written: false,
+            keeps_open_alarms: false,
             outage_min_ms,
             dialect,
             schema: None,

@@ -127,6 +127,7 @@ mod tests {
 
     fn compiled(text: &str) -> Arc<Settings> {
         Arc::new(Settings::from_toml(text).unwrap_or_else(|errors| panic!("{text}: {errors:?}")))
+            .without_window_defaults()
     }
 
     fn change(newest_ms: i64) -> Change {

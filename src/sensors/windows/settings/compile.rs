@@ -24,7 +24,9 @@ const CACHED_MAX: usize = 4;
 pub(super) struct Compiler(Arc<Mutex<VecDeque<(Tables, Settings)>>>);
 
 impl Compiler {
-    pub(super) fn compile(&self, tables: &Tables) -> Result<Settings, Vec<SettingsError>> {
+    /// Omitted keys get the defaults of a new window.
+    pub(super) fn compile(&self, written: &Tables) -> Result<Settings, Vec<SettingsError>> {
+        let tables = &Tables { window: written.window.with_defaults(), ..written.clone() };
         let mut shared = tables.clone();
         if let Some(source) = &mut shared.source {
             source.partition = 0;
@@ -41,14 +43,14 @@ impl Compiler {
         settings.source.clone_from(&tables.source);
         settings.alarms.source.clone_from(&tables.source);
         settings.compiler = self.clone();
+        settings.written_windows = written.window.clone();
         settings.serialized = tables::write(tables);
         settings.record_rules(RulesVersion::of_program(&settings));
         Ok(settings)
     }
 
-    pub(super) fn compile_json(&self, tables: Value) -> Result<Settings, Vec<SettingsError>> {
-        let error = |error: serde_json::Error| vec![SettingsError { key: String::new(), message: error.to_string() }];
-        self.compile(&serde_json::from_value(tables).map_err(error)?)
+    pub(super) fn compile_stored(&self, tables: Value) -> Option<Settings> {
+        self.compile(&Tables::from_stored(tables)?).ok()
     }
 }
 
@@ -56,12 +58,13 @@ impl Settings {
     /// Compiles a JSON object with the members `input`, `window`, `output` and `alarm`. Errors are as for
     /// [`Settings::from_toml`].
     pub fn from_json(tables: Value) -> Result<Self, Vec<SettingsError>> {
-        Compiler::default().compile_json(tables)
+        let error = |error: serde_json::Error| vec![SettingsError { key: String::new(), message: error.to_string() }];
+        serde_json::from_value::<Tables>(tables).map_err(error)?.compile()
     }
 
-    /// Like [`Self::from_json`], but shares the work with the other partitions of the node.
+    /// Compiles the result of [`Self::settings_json`], and shares the work with the other partitions of the node.
     pub(crate) fn compile_requested(&self, json: &str) -> Option<Self> {
-        self.compiler.compile_json(json.parse().ok()?).ok()
+        self.compiler.compile_stored(json.parse().ok()?)
     }
 }
 
@@ -102,6 +105,7 @@ pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Setti
         && let Some(extra_ms) = errors.length_ms("input.alarm_retention", text)
     {
         alarms.extra_retention_ms = extra_ms;
+        alarms.is_retention_written = true;
     }
     let has_kind = |kind| window.0.iter().any(|section| section.kind == kind);
     if has_kind(WindowKind::Session) && output.emit != Emit::Final {
@@ -123,6 +127,7 @@ pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Setti
                 is_retired: false,
                 input: input_settings,
                 windows,
+                written_windows: window.clone(),
                 retention_ms,
                 outage_max_ms,
                 emit: output.emit,
@@ -141,6 +146,7 @@ pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Setti
                 series_since_ms: None,
                 expired_until_ms: i64::MIN,
                 given_up: None,
+                cut_input: None,
             };
             settings.settings_hash = fingerprint::hash(&settings);
             Ok(settings)

@@ -80,8 +80,10 @@ fn add_dead_letter(canonical: &mut Canonical, outcomes: &[DeadLetterOutcome]) {
 mod tests {
     use crate::settings::Settings;
 
+    /// Of settings as they are stored, where an omitted `grace` is `0s`.
     fn hash(text: &str) -> u64 {
-        Settings::from_toml(&format!("[input]\ntopic = \"iot\"\n{text}")).expect("a configuration").settings_hash()
+        let settings = Settings::from_toml(&format!("[input]\ntopic = \"iot\"\n{text}")).expect("a configuration");
+        std::sync::Arc::new(settings).without_window_defaults().settings_hash()
     }
 
     #[test]

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hotspare_types::sensors::CutInput;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -30,6 +31,8 @@ struct Summary {
     given_up_ms: i64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     given_up_ahead: Option<GivenUp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cut_input: Option<CutInput>,
     values_since_ms: BTreeMap<String, i64>,
     windows: Vec<WindowSummary>,
     #[serde(default)]
@@ -60,6 +63,7 @@ impl Summary {
             series_since_ms: settings.series_since_ms,
             given_up_ms: settings.expired_until_ms,
             given_up_ahead: settings.given_up,
+            cut_input: settings.cut_input,
             values_since_ms: added.map(|(name, since_ms)| (name.to_owned(), *since_ms)).collect(),
             windows: windows.collect(),
             eras: settings.eras.tables.clone(),
@@ -75,6 +79,7 @@ impl Summary {
         settings.changes = self.changes;
         (settings.series_since_ms, settings.expired_until_ms) = (self.series_since_ms, self.given_up_ms);
         settings.given_up = self.given_up_ahead;
+        settings.cut_input = self.cut_input;
         for (name, since_ms) in settings.input.value_start_times() {
             *since_ms = self.values_since_ms.get(name).copied().unwrap_or(i64::MIN);
         }
@@ -138,6 +143,7 @@ impl Settings {
         let needs_entries = reset.is_some() || (!next.predates_resets() && next.has_series_entries());
         next.series_since_ms =
             next.series_since_ms.or(needs_entries.then_some(log_time_ms)).map(|ms| ms.min(set_back_ms));
+        next.cut_input = self.cut_input;
         next.changes = self.changes.checked_add(1)?;
         let hashed = [self.hash.cast_signed(), next.hash.cast_signed(), change.offset.0, log_time_ms, newest_ms];
         next.hash = xxh3_64(&hashed.map(i64::to_be_bytes).concat());

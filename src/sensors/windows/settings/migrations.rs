@@ -101,8 +101,9 @@ impl Settings {
     }
 
     /// The first release stored only the hash of its settings, and so did checkpoints before format level 5.
-    pub(super) fn under_earlier_rules(&self, hash: u64) -> Option<Self> {
-        let with_version = |version| self.without_lineage()?.with_rules(RulesVersion::default().with_version(version));
+    pub(super) fn under_earlier_rules(self: &Arc<Self>, hash: u64) -> Option<Self> {
+        let meant = self.without_window_defaults();
+        let with_version = |version| meant.without_lineage()?.with_rules(RulesVersion::default().with_version(version));
         (FIRST_RULES_VERSION..RULES_VERSION).filter_map(with_version).find(|settings| settings.hash == hash)
     }
 }

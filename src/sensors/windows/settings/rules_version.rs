@@ -107,6 +107,12 @@ impl Settings {
         self.rules.version
     }
 
+    /// Whether the rules are those of this release. docs/reference/earlier-rules.md lists how the previous ones differ.
+    #[inline]
+    pub(crate) fn has_current_rules(&self) -> bool {
+        self.rules.version == RULES_VERSION
+    }
+
     /// Returns these settings under another rules version, or `None` if there is no such version. Only for settings without a
     /// change history.
     #[must_use]
@@ -198,6 +204,12 @@ impl Settings {
         // Partitions must not take each other's settings for their own.
         let own = |source| xxh3_64_with_seed(json!(source).to_string().as_bytes(), self.settings_hash);
         self.hash = self.source.as_ref().map_or(self.settings_hash, own);
+        let is_current = rules.version == RULES_VERSION;
+        self.alarms.keeps_open_alarms = is_current && self.retention_ms.is_none() && !self.alarms.is_retention_written;
+        if is_current && self.alarms.is_retention_written {
+            // The hash of the values omits a written default.
+            self.hash = xxh3_64_with_seed(b"input.alarm_retention", self.hash);
+        }
         if rules == RulesVersion::default() && self.rules == rules {
             return;
         }

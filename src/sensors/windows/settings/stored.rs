@@ -13,5 +13,5 @@ pub(super) fn parse(serialized: &str) -> JsonObject {
 /// Compiles serialized settings with the computation version and time zone data in their `rules` member.
 pub(super) fn compile(compiler: &Compiler, mut text: JsonObject) -> Option<Settings> {
     let rules = text.remove("rules").map(serde_json::from_value).transpose().ok()?;
-    compiler.compile_json(Value::Object(text)).ok()?.with_rules(rules.unwrap_or_default())
+    compiler.compile_stored(Value::Object(text))?.with_rules(rules.unwrap_or_default())
 }

@@ -43,9 +43,10 @@ pub struct Difference {
 
 pub(super) fn write(tables: &Tables) -> String {
     // These keys do not affect the results of a partition that has started, so they are not recorded.
-    let input = InputSection { start: InputStart::Earliest, adopt_automatically: false, ..tables.input.clone() };
+    let input = InputSection { start: InputStart::Earliest, adopt_automatically: None, ..tables.input.clone() };
     let tables = Tables { input, ..tables.clone() };
-    let written = [&tables, &Tables::default()].map(|tables| serde_json::to_value(tables).unwrap_or_default());
+    let omitted = Tables { window: WindowsSection::default().as_stored(), ..Tables::default() };
+    let written = [&tables, &omitted].map(|tables| serde_json::to_value(tables).unwrap_or_default());
     let [mut tables, defaults] = written;
     normalize_durations(&mut tables);
     without_defaults(tables, &defaults).to_string()
@@ -86,6 +87,11 @@ fn without_defaults(value: Value, default: &Value) -> Value {
 }
 
 impl Tables {
+    pub(super) fn from_stored(json: Value) -> Option<Self> {
+        let tables: Self = serde_json::from_value(json).ok()?;
+        Some(Self { window: tables.window.as_stored(), ..tables })
+    }
+
     /// Lists the differing settings by key. The list is empty only if the tables are equal.
     pub(super) fn differences(&self, other: &Self) -> Vec<Difference> {
         let (mut one, mut found) = (Self { source: other.source.clone(), ..self.clone() }, Vec::new());
@@ -134,7 +140,7 @@ fn keyed_by_name<'a, Section: Serialize>(all: &'a [Section], name: impl Fn(&'a S
 }
 
 impl Settings {
-    /// Returns only the settings, in the form that [`Settings::from_json`] accepts.
+    /// Returns only the settings, as they are stored: without a `grace` of `0s` or an `idle_close` of `off`.
     #[must_use]
     pub fn settings_json(&self) -> Value {
         let mut text: Map<String, Value> = serde_json::from_str(&self.serialized).unwrap_or_default();
@@ -142,8 +148,16 @@ impl Settings {
         Value::Object(text)
     }
 
+    /// Returns the settings in the form that [`Settings::from_json`] accepts.
+    #[must_use]
+    pub fn to_json(&self) -> Value {
+        let mut json = self.settings_json();
+        json["window"] = serde_json::json!(self.tables().window);
+        json
+    }
+
     pub(super) fn tables(&self) -> Tables {
-        serde_json::from_value(self.settings_json()).unwrap_or_default()
+        Tables::from_stored(self.settings_json()).unwrap_or_default()
     }
 
     /// Lists the differing settings by key.
@@ -189,7 +203,7 @@ mod tests {
         let short = Settings::from_toml(SHORT).unwrap();
         assert_eq!(
             short.with_rules_version(1).unwrap().serialized(),
-            r#"{"input":{"topic":"t"},"window":{"size":"10m"}}"#
+            r#"{"input":{"topic":"t"},"window":{"grace":"5m","idle_close":"35d","size":"10m"}}"#
         );
         assert!(Settings::from_serialized("{\"input\":{\"topic\":\"t\",\"of_later\":1}}").is_none());
     }
@@ -216,7 +230,7 @@ mod tests {
     #[test]
     fn differences_are_named_with_both_values() {
         let other = format!("{SHORT}grace = \"15m\"\n[output]\nemit = \"changes\"\n");
-        let wanted = [["output.emit", "\"final\"", "\"changes\""], ["window.grace", "\"0s\"", "\"15m\""]];
+        let wanted = [["output.emit", "\"final\"", "\"changes\""], ["window.grace", "\"5m\"", "\"15m\""]];
         assert_eq!(found(SHORT, &other), wanted);
         assert!(found(SHORT, SHORT).is_empty());
     }
@@ -224,7 +238,7 @@ mod tests {
     #[test]
     fn windows_and_values_are_compared_by_their_names() {
         let other = LONG.replace("size = \"1h\"", "size = \"1h\"\ngrace = \"1m\"").replace("0.1", "0.2");
-        let wanted = [["input.value.a.scale", "0.1", "0.2"], ["window.hour.grace", "\"0s\"", "\"1m\""]];
+        let wanted = [["input.value.a.scale", "0.1", "0.2"], ["window.hour.grace", "\"5m\"", "\"1m\""]];
         assert_eq!(found(LONG, &other), wanted);
         let hour = "[[window]]\nname = \"hour\"\n";
         let day = "[[window]]\nname = \"day\"\nsize = \"1d\"\n";

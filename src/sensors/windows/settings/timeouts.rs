@@ -6,6 +6,8 @@ use crate::alarms::Kind;
 impl Settings {
     pub(crate) const TIME_STEP_MIN_MS: i64 = 1_000;
     pub(crate) const TIME_STEP_MAX_MS: i64 = 30_000;
+    /// No wrong time zone explains a timestamp that is further ahead, and its windows would stay open for too long.
+    pub(crate) const TIMESTAMP_AHEAD_MAX_MS: i64 = 86_400_000;
 
     /// Each `idle_close`, and `retention`.
     fn window_timeouts_ms(&self) -> impl Iterator<Item = i64> {

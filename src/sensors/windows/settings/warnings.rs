@@ -6,7 +6,7 @@ use hotspare_readings::checks::Advice;
 use hotspare_readings::expression::{Names, Type};
 use hotspare_readings::type_check::{SampledTypes, check_expressions};
 
-use super::{Emit, OutputFormat, Settings};
+use super::{Emit, OutputFormat, Settings, WindowKind};
 use crate::alarms::{self, Kind};
 
 impl Settings {
@@ -104,6 +104,15 @@ impl Settings {
         }
         if own.has_column_labels() && own.output.format == OutputFormat::Influx && own.emit != Emit::Final {
             warnings.push("input.label: a changed cell of the device table changes a tag, so InfluxDB keeps an open window twice. Repair: set output.emit = \"final\"".to_owned());
+        }
+        if let Some(zone) = &own.own_tables().input.time.zone
+            && !matches!(zone.as_str(), "UTC" | "Etc/UTC")
+            && self.tables().window.0.iter().any(|window| window.kind == WindowKind::Calendar && window.zone.is_none())
+        {
+            warnings.push(format!(
+                "window.zone: a calendar window without a zone follows UTC, although input.time.zone is {zone:?}. Repair: write \
+                 zone = {zone:?}, or zone = \"UTC\" if that is meant"
+            ));
         }
         let topics = self.input_section().topic_names();
         let metrics_of_topics = Vec::from_iter(self.tables_of_topics().iter().map(|it| it.input.fixed_metrics()));

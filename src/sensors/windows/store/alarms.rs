@@ -319,8 +319,13 @@ impl AlarmRunner<'_> {
             if is_new {
                 self.create(id, &window.labels, now_ms);
             }
-            self.watch(id, |watch| watch.close_window(&window));
-            if is_new {
+            let mut had_alarms = false;
+            self.watch(id, |watch| {
+                had_alarms = !watch.subject.alarms.is_empty();
+                watch.close_window(&window);
+            });
+            // The end of its last open alarm can give a subject a deadline.
+            if is_new || had_alarms {
                 self.schedule_subject(id);
             }
         }

@@ -30,7 +30,7 @@ impl Store {
             None => "from the beginning".to_owned(),
         };
         // Succeed if the settings already match: the previous active may have committed the change and died before reporting it.
-        if current.settings_hash() == wanted.settings_hash() {
+        if current.has_same_values(&wanted) {
             return Ok(SettingsChange { settings: None, description: describe(current) });
         }
         if request.expected_hash.as_ref().is_some_and(|hash| *hash != format!("{:016x}", current.settings_hash())) {

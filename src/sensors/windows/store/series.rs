@@ -3,7 +3,7 @@
 //! A series is a sorted map of entries. The batch never changes the committed entries. It decodes those that it needs, and notes
 //! which it has removed, so its cost does not depend on the size of the series.
 
-mod ahead;
+pub(crate) mod ahead;
 mod closing;
 pub(crate) mod deadlines;
 pub(crate) mod definition;

@@ -10,7 +10,7 @@ use hotspare_machine::state_machine::{
 };
 use hotspare_readings::InputRecord;
 use hotspare_types::sensors::release::ReleaseKind;
-use hotspare_types::{Epoch, InputPartition, InputSilence, Offset, PartitionId};
+use hotspare_types::{Epoch, InputPartition, InputSilence, Offset, PartitionId, WallTime};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::records::WINDOWS_PER_PART;
@@ -115,6 +115,7 @@ impl StateMachine for Store {
             device_troubles: self.engine.device_troubles(&self.settings),
             table: self.table_in_force(),
             schema: self.settings.devices().cloned(),
+            settings: Some(Arc::clone(&self.settings)),
         }
     }
 
@@ -155,6 +156,14 @@ impl StateMachine for Store {
             let next = next.ok_or("the settings do not compile with the new rules")?;
             Ok(SettingsChange { description: next.describe_rules(), settings: Some(Arc::new(next)) })
         })
+    }
+
+    fn plan_cut_input(&self, offset: Offset, written_ms: Option<i64>, now_ms: i64) -> Option<Arc<Settings>> {
+        if !self.settings.has_current_rules() {
+            return None;
+        }
+        let next = self.settings.on_cut_input(self.change_at(offset), written_ms, now_ms)?;
+        Some(Arc::new(next))
     }
 
     fn flush(&mut self) {
@@ -314,6 +323,14 @@ impl MachineSettings for Settings {
         self.needs_migration()
     }
 
+    fn has_cut_input(&self) -> bool {
+        self.cut_input().is_some()
+    }
+
+    fn partial_until(&self) -> Option<WallTime> {
+        self.cut_input()?.partial_until_ms.map(WallTime)
+    }
+
     fn for_new_state(&self) -> Option<Self> {
         self.without_lineage()
     }
@@ -322,8 +339,8 @@ impl MachineSettings for Settings {
         self.at_format_level(level).map_err(|error| error.to_string())
     }
 
-    fn differing_keys(&self, other: &Self) -> Vec<String> {
-        self.differences(other).into_iter().map(|difference| difference.key).collect()
+    fn differing_keys(&self, configured: &Arc<Self>) -> Vec<String> {
+        self.differences(&configured.beside(self)).into_iter().map(|difference| difference.key).collect()
     }
 
     fn needs_urgent_topic(&self) -> bool {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use hotspare_types::sensors::{DeviceTroubles, FailingRule};
 
 use crate::devices::{Schema, TableId};
+use crate::settings::Settings;
 
 #[derive(Clone, Debug, Default)]
 pub struct Stats {
@@ -14,6 +15,7 @@ pub struct Stats {
     /// The version of the device table in force, if the partition needs one.
     pub table: Option<TableId>,
     pub schema: Option<Arc<Schema>>,
+    pub settings: Option<Arc<Settings>>,
 }
 
 impl Stats {

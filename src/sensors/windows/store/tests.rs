@@ -56,12 +56,13 @@ fn reading(device: &str, minute: i64, value: &str) -> Record {
     Record { timestamp_ms: time_ms, value: Some(value) }
 }
 
+/// Windows have no `grace` or `idle_close` unless a test writes one.
 fn compiled(more: &str) -> Arc<Settings> {
     let text = format!(
         "[input]\ntopic = \"iot\"\n[[input.value]]\nname = \"a\"\npointer = \"/a\"\n[[input.value]]\nname = \"b\"\n\
          pointer = \"/b\"\n{more}"
     );
-    Arc::new(Settings::from_toml(&text).expect("a configuration"))
+    Arc::new(Settings::from_toml(&text).expect("a configuration")).without_window_defaults()
 }
 
 fn store(settings: &Arc<Settings>) -> Store {

@@ -15,7 +15,8 @@
 //! - A log-time fact says that the active has consumed all input that had arrived by some time.
 //! - An arrival fact says who sets the timestamps, and when the records were read. `arrivals` decides when one is due.
 //! - An outage fact says that devices may not have reached Kafka. That time is no silence. `input_watch` records it.
-//! - A hold fact keeps back the deadlines of silence while the whole topic is silent, for at most `input.max_outage`.
+//! - A hold fact keeps back the deadlines of silence while the whole topic is silent, for at most `input.max_outage`,
+//!   and while devices may have moved to the new partitions of a grown topic.
 //!
 //! This module keeps log time, the facts, and the times of the current record. Log time is a lower bound of the real
 //! time, and closes windows. A record's arrival is an upper bound, within a tolerance, and keeps its series active.
@@ -34,6 +35,7 @@ use hotspare_machine::state_machine::{Arrival, InputObservation};
 use hotspare_types::Offset;
 
 use super::open_batch::OpenBatch;
+use super::series::ahead::Backlog;
 use super::tables::facts::Facts;
 use crate::changelog::{Fact, InputOutageKind, TableSwitch, Timestamps};
 use crate::settings::Settings;
@@ -46,8 +48,8 @@ const DROPPED_MAX: usize = 1_024;
 const ARRIVAL_TOLERANCE_MS: i64 = 1_000;
 /// Log time can lag by nearly this much without a backlog.
 const BACKLOG_MIN_MS: i64 = 10_000;
-/// No wrong time zone explains a timestamp that is further ahead, and its windows would stay open for too long.
-const TIMESTAMP_AHEAD_MAX_MS: i64 = 86_400_000;
+/// A record that is read this long after its producer's timestamp is part of a backlog. An arrival can be a step ahead.
+const BACKLOG_DELAY_MS: i64 = 2 * Settings::TIME_STEP_MAX_MS;
 
 #[derive(Debug)]
 pub(crate) struct Time {
@@ -122,6 +124,24 @@ impl Time {
         self.plausible_until_ms
     }
 
+    /// See [`InputObservation::grown_ms`]. Active only.
+    #[inline]
+    pub(crate) fn grown_ms(&self) -> Option<i64> {
+        self.observation.as_ref()?.grown_ms
+    }
+
+    /// `Some` if nothing but its producer vouches for the timestamp of the current record, because the real time is long past it.
+    #[inline(never)]
+    pub(crate) fn backlog(&self, settings: &Settings) -> Option<Backlog> {
+        // Without expiry, the state need not have the active time.
+        if !settings.has_current_rules() || !settings.has_expiry() || self.facts.producer_arrival_ms().is_none() {
+            return None;
+        }
+        let arrival_ms = self.arrival_ms();
+        (arrival_ms.saturating_sub(self.timestamp_ms) > BACKLOG_DELAY_MS)
+            .then(|| Backlog { arrival_ms, silent_since_ms: self.silent_since_ms(settings) })
+    }
+
     /// See [`super::Store::assume_arrival`].
     pub(crate) fn assume_arrival(&mut self, ceiling_ms: i64, arrival_ms: i64) {
         self.ceiling_ms = ceiling_ms;
@@ -151,7 +171,7 @@ impl Time {
         let Some(future_max_ms) = input.future_max_ms else { return };
         let arrival_ms = self.arrival_ms();
         self.plausible_until_ms = arrival_ms.saturating_add(future_max_ms).saturating_add(input.time.shift_ms);
-        if self.timestamp_ms.saturating_sub(arrival_ms) > TIMESTAMP_AHEAD_MAX_MS {
+        if self.timestamp_ms.saturating_sub(arrival_ms) > Settings::TIMESTAMP_AHEAD_MAX_MS {
             self.timestamp_ms = arrival_ms;
         }
     }

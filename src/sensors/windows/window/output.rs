@@ -180,6 +180,7 @@ mod tests {
             totals: None,
             has_optional_times: false,
             aggregates,
+            is_partial: None,
             is_final,
         };
         as_string(|text| format.write(text, &window))

@@ -364,18 +364,18 @@ fn write_value(writer: &mut TomlWriter, view: &View<'_>, value: &Value<'_>, valu
 fn write_quality(writer: &mut TomlWriter, view: &View<'_>) {
     let Some(quality) = quality::of(view) else { return };
     let good = toml::Value::from(quality.good).to_string();
+    writer.note("");
     if quality.bad > 0 {
-        writer.table("[[input.keep]]");
-        let comment = format!("UNSURE: {} of {} bodies have something else there", quality.bad, view.body.bodies);
-        writer.set("pointer", &quoted(&quality.pointer), &comment);
-        writer.set("equals", &good, "other readings are left out");
+        writer.note(&format!(
+            "UNSURE: {} of {} bodies have another quality. If that means a faulty reading, leave those out:",
+            quality.bad, view.body.bodies
+        ));
     } else {
-        writer.note("");
         writer.note("All readings in the sample have good quality. To skip bad readings:");
-        writer.note("[[input.keep]]");
-        writer.note(&format!("pointer = {}", quoted(&quality.pointer)));
-        writer.note(&format!("equals = {good}"));
     }
+    writer.note("[[input.keep]]");
+    writer.note(&format!("pointer = {}", quoted(&quality.pointer)));
+    writer.note(&format!("equals = {good}"));
 }
 
 fn write_exclusions(writer: &mut TomlWriter, values: &Values<'_>) {

@@ -6,6 +6,7 @@ use super::ProposeError;
 use super::trial::Outcomes;
 
 const LIMITS: &str = "[input.limits]";
+const DEDUP: &str = "[input.dedup]";
 const WINDOW: &str = "[window]";
 
 /// The tables and settings that may help against an outcome, mildest first.
@@ -36,9 +37,14 @@ fn with_setting(toml: &str, table: &str, setting: &str) -> String {
 
 /// Adds limits, so that unexpected data cannot exhaust the memory of a new cluster.
 pub(super) fn with_state_limits(toml: &str) -> String {
-    let limits = "max_series = 100000  # per partition; check your fleet with hotspare config check --devices N --rate R\n\
-        max_entries = 1000000  # per partition; an open window is one entry";
-    with_setting(toml, LIMITS, limits)
+    let mut limits =
+        "max_series = 100000  # per partition; check your fleet with hotspare config check --devices N --rate R"
+            .to_owned();
+    // Each reading that `dedup` remembers is an entry, so no limit fits every rate.
+    if !toml.contains(&format!("\n{DEDUP}\n")) {
+        limits += "\nmax_entries = 1000000  # per partition; an open window is one entry";
+    }
+    with_setting(toml, LIMITS, &limits)
 }
 
 /// Adds settings to `toml` while most readings are lost and `trial` shows that a setting helps. Returns the final
@@ -51,7 +57,7 @@ pub(super) fn improve(
     if let Some(repeats) = outcomes.repeats {
         let setting =
             format!("by = \"reading\"  # UNSURE: {repeats} readings repeat the time and the value of an earlier one");
-        *toml = with_setting(toml, "[input.dedup]", &setting);
+        *toml = with_setting(toml, DEDUP, &setting);
         outcomes = trial(toml)?;
     }
     while let Some((outcome, count)) = outcomes.main_loss() {

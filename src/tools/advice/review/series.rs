@@ -20,6 +20,8 @@ pub(super) struct SampledSeries {
     partitions: BTreeMap<String, BTreeSet<PartitionId>>,
     /// The readings that repeat the time and the value of one in an earlier record.
     pub(super) repeats: usize,
+    /// Also those within one record.
+    pub(super) all_repeats: usize,
     /// The first example of each finding.
     merged_tags: Option<String>,
     merged_values: Option<String>,
@@ -85,6 +87,7 @@ impl SampledSeries {
                 }
             });
         }
+        let is_time_known = series.values.contains_key(&time_ms);
         let (first, first_record) = *series.values.entry(time_ms).or_insert((value, origin.record));
         let time = &origin.sources.settings().time;
         // Records that arrive together share a Kafka timestamp, and fast samples share a millisecond.
@@ -92,6 +95,7 @@ impl SampledSeries {
             return;
         }
         if first.to_bits() == value.to_bits() {
+            self.all_repeats += usize::from(is_time_known);
             self.repeats += usize::from(first_record != origin.record);
         } else {
             self.merged_values.get_or_insert_with(|| {

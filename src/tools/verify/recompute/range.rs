@@ -3,21 +3,13 @@
 use std::fmt;
 
 use hotspare_kafka::Record;
+use hotspare_replica::write_time::{PROBE_OFFSETS, WriteTime};
 use hotspare_types::{Offset, PartitionId, WallTime};
 use hotspare_windows::settings::Settings;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::cluster::Cluster;
 use super::{InputTopic, Options, RecomputeError};
 use crate::verify::reader::RangeReader;
-
-/// How many offsets are read at a time in search of the first records. Transaction markers take offsets too.
-const PROBE_OFFSETS: i64 = 1000;
-/// How many timestamps vote on the time of a place in the input, and how many of them may come from one key.
-const VOTES: usize = 9;
-const VOTES_OF_KEY_MAX: usize = 3;
-/// 2000-01-01T00:00Z. No record of a Kafka topic was written earlier.
-const WRITTEN_MIN_MS: i64 = 946_684_800_000;
 
 /// Why an input partition lacks records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +71,7 @@ impl Coverage {
             next: begin,
             held: 0,
             last_gap: None,
-            votes: Vec::new(),
+            written: WriteTime::new(now_ms),
         };
         let is_counted = !options.allow_partial && (topic.is_compacted || (begin == Offset(0) && cluster.is_some()));
         // The broker's index finds no record with a stray timestamp, so only a pass over the older records does.
@@ -91,12 +83,12 @@ impl Coverage {
         input.read(begin, read, |record| survey.add(record))?;
         let loss = survey.loss(begin, cluster).filter(|_| !options.allow_partial);
         let voted = end.min(Offset(begin.0 + PROBE_OFFSETS));
-        while loss.is_some() && (read < voted || (read < end && survey.votes.is_empty())) {
+        while loss.is_some() && (read < voted || (read < end && survey.written.is_unknown())) {
             let to = end.min(Offset(read.0 + PROBE_OFFSETS));
             input.read(read, to, |record| survey.add(record))?;
             read = to;
         }
-        let complete_after = WallTime(survey.written_ms().saturating_add(reach.future_max_ms.unwrap_or(0)));
+        let complete_after = WallTime(survey.written.time_ms().saturating_add(reach.future_max_ms.unwrap_or(0)));
         let (partition, loss) = (input.partition, loss.map(|loss| (loss, complete_after)));
         let coverage = Self { partition, start: survey.start, end, loss, lookback_ms: reach.lookback_ms };
         coverage.check(reach.first_start_ms)?;
@@ -129,35 +121,22 @@ struct Survey<'a> {
     held: u64,
     /// The offset after the last gap of a compacted topic.
     last_gap: Option<Offset>,
-    /// The timestamps of the first records after the missing ones, each with the hash of its key.
-    votes: Vec<(i64, Option<u64>)>,
+    /// Of the first records after the missing ones.
+    written: WriteTime,
 }
 
 impl Survey<'_> {
     fn add(&mut self, record: &Record<'_>) {
-        let Record { offset, timestamp_ms, key, .. } = *record;
+        let Record { offset, timestamp_ms, .. } = *record;
         if timestamp_ms < self.timestamp_min_ms {
             self.start = self.start.min(offset);
         }
         self.held += u64::from(offset < self.counted_until);
         if std::mem::replace(&mut self.next, Offset(offset.0 + 1)) < offset && self.topic.is_compacted {
-            (self.last_gap, self.votes) = (Some(offset), Vec::new());
+            self.last_gap = Some(offset);
+            self.written = WriteTime::new(self.now_ms);
         }
-        if self.votes.len() < if self.topic.has_append_time { 1 } else { VOTES } {
-            let key = key.map(xxh3_64);
-            let has_vote = key.is_none() || self.votes.iter().filter(|vote| vote.1 == key).count() < VOTES_OF_KEY_MAX;
-            // Producers also write seconds, microseconds and nanoseconds.
-            let meanings =
-                [timestamp_ms, timestamp_ms.saturating_mul(1000), timestamp_ms / 1000, timestamp_ms / 1_000_000];
-            let written_ms = meanings.into_iter().find(|ms| (WRITTEN_MIN_MS..=self.now_ms).contains(ms));
-            self.votes.extend(written_ms.filter(|_| has_vote).map(|ms| (ms, key)));
-        }
-    }
-
-    /// When the first record after the missing ones was written. The median outvotes a few wrong clocks.
-    fn written_ms(&mut self) -> i64 {
-        self.votes.sort_unstable();
-        self.votes.get(self.votes.len() / 2).map_or(self.now_ms, |(ms, _)| *ms)
+        self.written.add(record, self.topic.has_append_time);
     }
 
     /// Needs all records if the topic is compacted, or if it begins at offset 0 and has a cluster.

@@ -126,7 +126,7 @@ fn at(minute: i64) -> i64 {
 }
 
 fn settings(more: &str) -> Arc<Settings> {
-    Arc::new(Settings::from_toml(&format!("[input]\ntopic = 't'\n{more}")).unwrap())
+    Arc::new(Settings::from_toml(&format!("[input]\ntopic = 't'\n{more}")).unwrap()).without_window_defaults()
 }
 
 impl Plant {

@@ -34,7 +34,7 @@ struct Clean {
 }
 
 fn settings() -> Arc<Settings> {
-    let text = "[input]\ntopic = \"iot\"\n[window]\nsize = \"10s\"\n[output]\nemit = \"changes\"\n";
+    let text = "[input]\ntopic = \"iot\"\n[window]\nsize = \"10s\"\ngrace = \"0s\"\nidle_close = \"off\"\n[output]\nemit = \"changes\"\n";
     Arc::new(Settings::from_toml(text).expect("a configuration"))
 }
 

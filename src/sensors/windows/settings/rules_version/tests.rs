@@ -11,7 +11,8 @@ const DAYS: &str = "[input]\ntopic = \"readings\"\n[input.time]\nzone = \"Europe
 const HOUR_MS: i64 = 3_600_000;
 
 fn days(more: &str, rules: RulesVersion) -> Settings {
-    Settings::from_toml(&format!("{DAYS}{more}")).unwrap().with_rules(rules).unwrap()
+    let settings = Arc::new(Settings::from_toml(&format!("{DAYS}{more}")).unwrap()).without_window_defaults();
+    Arc::unwrap_or_clone(settings).with_rules(rules).unwrap()
 }
 
 /// Summer time ends on the first Sunday of October instead of the last.

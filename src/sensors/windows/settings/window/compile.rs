@@ -56,13 +56,13 @@ fn definition(section: &WindowSection, errors: &mut Errors) -> Option<(WindowSet
         }
         WindowKind::Calendar => calendar(section, errors),
     };
-    let grace_ms = errors.duration_ms("window.grace", &section.grace);
-    let idle_close_ms = optional("window.idle_close", &section.idle_close, errors);
+    let grace_ms = section.grace.as_ref().and_then(|text| errors.duration_ms("window.grace", text));
+    let idle_close_ms = optional("window.idle_close", section.idle_close(), errors);
     let retention_ms = optional("window.retention", &section.retention, errors);
     if let (Some(Some(idle_close_ms)), Some(Some(retention_ms))) = (idle_close_ms, retention_ms)
         && retention_ms < idle_close_ms
     {
-        let (retention, idle_close) = (&section.retention, &section.idle_close);
+        let (retention, idle_close) = (&section.retention, section.idle_close());
         errors.add("window.retention", format!("{retention:?} must be at least idle_close, which is {idle_close:?}"));
     }
     let name = section.name.clone();
@@ -99,7 +99,7 @@ fn check_keys(section: &WindowSection, errors: &mut Errors) {
         ),
         ("window.starts_at", section.starts_at.is_some(), has_dates, "calendar days, weeks and months"),
         ("window.fill", section.fill.is_some(), kind != WindowKind::Session, "tumbling, hopping and calendar windows"),
-        ("window.idle_close_early", section.idle_close_early, section.idle_close != "off", "use with idle_close"),
+        ("window.idle_close_early", section.idle_close_early, section.idle_close() != "off", "use with idle_close"),
     ] {
         errors.out_of_place(key, is_set && !is_allowed, belongs_to);
     }
@@ -126,7 +126,7 @@ fn fill_ms(section: &WindowSection, shape: &Shape, errors: &mut Errors) -> Optio
     if windows > FILLED_MAX {
         errors.add(key, format!("{text:?} spans up to {windows} windows, and the maximum is {FILLED_MAX}: shorten it"));
     }
-    if section.idle_close == "off" {
+    if section.idle_close() == "off" {
         errors.add(key, "needs idle_close, which publishes the windows of a silent device: add idle_close = \"10m\"");
     }
     errors.out_of_place("window.idle_close_early", section.idle_close_early, "windows without fill");

@@ -100,11 +100,13 @@ pub struct WindowSection {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub starts_at: Option<Vec<String>>,
     /// How late a reading may be and still count. A window is published when the event time of its series reaches the
-    /// window's end plus the grace.
-    pub grace: String,
+    /// window's end plus the grace. If absent: `5m`, but at most five times `size` or `advance`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub grace: Option<String>,
     /// Publishes the open windows of a series after this long without a reading: a duration, or `off`.
-    /// A window stays open at least until its end plus the grace.
-    pub idle_close: String,
+    /// A window stays open at least until its end plus the grace. If absent: `35d`, or `off` beside a `retention`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle_close: Option<String>,
     /// Lets `idle_close` close a window before its end plus the grace. Further readings for that window are then late.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub idle_close_early: bool,
@@ -130,10 +132,17 @@ impl Default for WindowSection {
             starts_at: None,
             idle_close_early: false,
             fill: None,
-            grace: "0s".to_owned(),
-            idle_close: "off".to_owned(),
+            grace: None,
+            idle_close: None,
             retention: "off".to_owned(),
         }
+    }
+}
+
+impl WindowSection {
+    /// Call it after the defaults are filled in.
+    pub(super) fn idle_close(&self) -> &str {
+        self.idle_close.as_deref().unwrap_or("off")
     }
 }
 

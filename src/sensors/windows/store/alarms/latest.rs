@@ -99,6 +99,7 @@ impl AlarmRunner<'_> {
         let (arrival_ms, plausible_until_ms) = (self.time.arrival_ms(), self.time.plausible_until_ms());
         let (mut ignored, mut has_alarms) = (0, false);
         self.watch(id, |watch| {
+            has_alarms = !watch.subject.alarms.is_empty();
             for step in readings.chunk_by(|one, other| one.step_ms == other.step_ms) {
                 let mut readers = 0;
                 for &Noted { metric, time_ms, value, ref labels, is_untimed, .. } in step {
@@ -123,7 +124,7 @@ impl AlarmRunner<'_> {
                 watch.judge_latest(readers, arrival_ms);
             }
             watch.note_gaps();
-            has_alarms = !watch.subject.alarms.is_empty();
+            has_alarms |= !watch.subject.alarms.is_empty();
         });
         self.counters.alarm_ignored += ignored;
         if has_alarms {

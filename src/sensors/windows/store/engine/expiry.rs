@@ -157,7 +157,12 @@ impl Engine {
         if let ExpiryAction::Announce(_) = action {
             series.announce_next(definition, &mut self.open);
         } else if let Some(window) = series.next_to_close(definition) {
+            let own_time_ms = series.own_time_ms(settings);
             series.close(definition, window, self.partition, &mut self.open, &mut self.counters);
+            // No next reading has come for a leap, and its last window is gone.
+            if series.own_time_ms(settings) < own_time_ms {
+                series.metadata.watermark_ms = own_time_ms;
+            }
         }
     }
 

@@ -1,8 +1,10 @@
-//! Holds the deadlines of silence while the input topic gets no record, for `input.max_outage`. SEMANTICS 7.
+//! Holds the deadlines of silence while the input topic gets no record, for `input.max_outage`, and after it has grown.
+//! SEMANTICS 7.
 //!
 //! Log time goes on, so that `for`, `clear_for` and `on_time` do not wait. Each change of a hold takes one millisecond of log
 //! time, which gives it an exact place among the deadlines, releases and changes of settings at the same input offset.
 
+use hotspare_machine::state_machine::Arrival;
 use hotspare_types::Offset;
 
 use super::Engine;
@@ -38,19 +40,32 @@ impl Engine {
         if !self.is_expiry_due(settings, proven_ms, steps_max)? {
             return Some(proven_ms);
         }
+        self.begin_hold(settings, before, held_ms, steps_max).then_some(proven_ms)
+    }
+
+    /// Begins or ends a hold before the broker's timestamp of a record raises log time. Returns false if the steps run out.
+    #[inline]
+    pub(super) fn hold_for_record(&mut self, settings: &Settings, arrival: Arrival, steps_max: usize) -> bool {
+        let Some(grown_ms) = self.time.grown_ms() else {
+            return self.end_hold(settings, arrival.offset, arrival.timestamp_ms, steps_max);
+        };
+        let held_ms = grown_ms.max(self.time.log_time_ms());
+        self.time.facts().held_ms() != Fact::NO_HOLD
+            || arrival.timestamp_ms <= held_ms
+            || self.is_mid_record()
+            || self.begin_hold(settings, arrival.offset, held_ms, steps_max)
+    }
+
+    #[cold]
+    fn begin_hold(&mut self, settings: &Settings, before: Offset, held_ms: i64, steps_max: usize) -> bool {
         // Log time stands still while no deadline passes. Facts with such an old time would expire at once.
-        if !self.record_rise(settings, before, held_ms, steps_max)
-            || !self.change_hold(settings, before, held_ms, steps_max)
-        {
-            return None;
-        }
-        Some(proven_ms)
+        self.record_rise(settings, before, held_ms, steps_max) && self.change_hold(settings, before, held_ms, steps_max)
     }
 
     /// Ends the hold in force if silence counts up to `limit_ms`, and that is beyond both the hold and log time. Returns false
     /// if the steps run out.
     #[inline]
-    pub(super) fn end_hold(&mut self, settings: &Settings, before: Offset, limit_ms: i64, steps_max: usize) -> bool {
+    fn end_hold(&mut self, settings: &Settings, before: Offset, limit_ms: i64, steps_max: usize) -> bool {
         !self.is_hold_over(limit_ms) || self.change_hold(settings, before, Fact::NO_HOLD, steps_max)
     }
 

@@ -118,7 +118,7 @@ impl Engine {
         }
         if arrival.is_append_time {
             self.input_watch(settings).note_readable(arrival.offset, arrival.timestamp_ms);
-            if !self.end_hold(settings, arrival.offset, arrival.timestamp_ms, steps_max) {
+            if !self.hold_for_record(settings, arrival, steps_max) {
                 return false;
             }
         }

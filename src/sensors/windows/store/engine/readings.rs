@@ -41,18 +41,22 @@ impl Engine {
     fn add_to_open_window(&mut self, id: SeriesId, settings: &Settings, reading: &Reading<'_>) -> bool {
         let [window] = settings.windows() else { return false };
         let Shape::Tumbling { size_ms, offset_ms } = window.shape else { return false };
-        // Without series entries there is no expiry, deduplication or time-ordered aggregate.
-        if self.series.has_series_entries()
+        let has_entries = self.series.has_series_entries();
+        if (has_entries && !settings.only_closes_idle_windows())
             || self.record.explained_steps.is_some()
             || self.exceeded_entries(settings).is_some()
         {
             return false;
         }
         let Some(series) = self.series.load(id, settings.windows()) else { return false };
-        let (time_ms, watermark_ms) = (reading.time_ms, series.metadata.watermark_ms.max(reading.time_ms));
+        let time_ms = reading.time_ms;
+        let reached_ms =
+            if has_entries { series.reach_of(settings, time_ms, || self.time.backlog(settings)) } else { time_ms };
+        let watermark_ms = series.metadata.watermark_ms.max(reached_ms);
         let start_ms = time_ms - (time_ms - offset_ms).rem_euclid(size_ms);
         if watermark_ms >= series.due_ms
-            || series.has_entry
+            || series.has_entry != has_entries
+            || (has_entries && start_ms < series.metadata.closed_end_ms())
             || time_ms > self.time.plausible_until_ms()
             || start_ms <= window.since_ms.max(reading.since_ms)
             || !series.add_to_existing((Lane::windows(0), start_ms), reading, &mut self.open)
@@ -61,6 +65,11 @@ impl Engine {
         }
         series.metadata.watermark_ms = watermark_ms;
         self.newest_ms = self.newest_ms.max(time_ms);
+        if has_entries {
+            series.mark_entry_dirty(&mut self.open);
+            self.end_silence(id, settings);
+            self.schedule(settings, id);
+        }
         true
     }
 
@@ -157,7 +166,10 @@ impl Engine {
         let has_new_chunk = has_timelines && self.add_point(id, settings, reading, acceptance);
         let ahead_of_ms = (reading.time_ms > self.time.plausible_until_ms()).then(|| self.time.arrival_ms());
         let Some(series) = self.series.get_mut(id) else { return };
-        let reached_ms = ahead_of_ms.map_or(reading.time_ms, |ms| series.prepare_ahead(settings, ms, &mut self.open));
+        let reached_ms = match ahead_of_ms {
+            Some(arrival_ms) => series.prepare_ahead(settings, arrival_ms, &mut self.open),
+            None => series.reach_of(settings, reading.time_ms, || self.time.backlog(settings)),
+        };
         for &(index, start_ms) in &self.record.targets {
             let Some(definition) = Definition::at(settings, index) else { continue };
             if has_value {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hotspare_readings::{Candidate, Fault, InputRecord, Outcome, Reader};
+use hotspare_readings::{Candidate, Fault, InputRecord, Outcome, Reader, TimeOrder};
 use hotspare_types::PartitionId;
 use hotspare_types::sensors::rejection::IdleLosses;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -11,6 +11,7 @@ use super::Engine;
 use super::dead_letter::DeadLetterBuilder;
 use super::explain::AppliedCandidate;
 use super::overdue::Dependencies;
+use crate::alarms::STEP_MIN_MS;
 use crate::changelog::UnfinishedRecord;
 use crate::settings::Settings;
 
@@ -37,6 +38,10 @@ impl Engine {
         if self.has_overdue_timers(settings) && self.record.outcomes.is_empty() && !self.is_mid_record() {
             self.fire_before(settings, reader, decoded, windows_max);
         }
+        let order = settings.has_current_rules().then(|| TimeOrder {
+            trusted_until_ms: self.time.arrival_ms().saturating_add(STEP_MIN_MS),
+            is_explained: self.record.explained_steps.is_some(),
+        });
         let mut dead_letter = None;
         let mut index = 0;
         let visit = |candidate: Candidate<'_>| {
@@ -75,7 +80,7 @@ impl Engine {
                 letter.add(candidate.body, candidate.metric, outcome);
             }
         };
-        read(settings, reader, decoded, visit);
+        read(settings, reader, decoded, order, visit);
         if settings.alarms().has_latest_rule() && !self.is_mid_record() {
             self.alarm_runner(settings).show_noted();
         }
@@ -97,7 +102,7 @@ impl Engine {
         let mut needs = Dependencies::new(usize::try_from(steps_max).unwrap_or(usize::MAX));
         // As a trait object, so that the decoders are not compiled once more.
         let visit: &mut dyn FnMut(Candidate<'_>) = &mut |candidate| self.fire_own(settings, &candidate, &mut needs);
-        read(settings, reader, record, visit);
+        read(settings, reader, record, None, visit);
         if !self.fire_shared(settings, needs) {
             self.unfinished.replace(Some(UnfinishedRecord::default()));
         }
@@ -212,11 +217,14 @@ impl Engine {
 }
 
 #[inline(always)]
-fn read(settings: &Settings, reader: &mut Reader, record: &InputRecord<'_>, mut visit: impl FnMut(Candidate<'_>)) {
-    match settings.earlier_mappings() {
-        [] => reader.read(settings.input(), record, visit),
-        earlier => reader.read_remapped(earlier, settings.input(), record, &mut visit),
-    }
+fn read(
+    settings: &Settings,
+    reader: &mut Reader,
+    record: &InputRecord<'_>,
+    order: Option<TimeOrder>,
+    visit: impl FnMut(Candidate<'_>),
+) {
+    reader.read_in_order((settings.earlier_mappings(), settings.input()), record, order, visit);
 }
 
 fn hash_of(record: &InputRecord<'_>) -> u64 {

@@ -1,4 +1,4 @@
-//! Notices the devices whose readings are all refused, whose labels fail or whose counters stay low, however few they are.
+//! Notices the devices whose readings are all refused or missing, whose labels fail or whose counters stay low, however few they are.
 //! It changes no result.
 
 use std::collections::BTreeMap;
@@ -27,14 +27,20 @@ pub(super) struct Troubles {
     low_counters: Streaks<(String, String)>,
     /// The number of the record and the device that `refused` has last looked at.
     last: (u64, CompactString),
+    /// Whether that device has had only missing values in that record so far. Most devices with one have others too, so the
+    /// streak waits for them.
+    is_last_valueless: bool,
+    /// The body of the previous candidate.
+    last_body: Option<u32>,
 }
 
 impl Engine {
     #[inline(always)]
     pub(super) fn note_outcome(&mut self, settings: &Settings, candidate: &Candidate<'_>, outcome: Outcome) {
-        if outcome != Outcome::Counted || !self.troubles.refused.is_empty() {
+        if outcome != Outcome::Counted || !self.troubles.refused.is_empty() || self.troubles.is_last_valueless {
             self.note_refusal(candidate, outcome);
         }
+        self.troubles.last_body = candidate.body;
         if candidate.failed_label().is_some() || !self.troubles.labels.is_empty() {
             self.note_label(settings, candidate);
         }
@@ -43,14 +49,26 @@ impl Engine {
     #[inline(never)]
     fn note_refusal(&mut self, candidate: &Candidate<'_>, outcome: Outcome) {
         let Some(device) = candidate.device() else { return };
-        let Troubles { refused, last, .. } = &mut self.troubles;
+        let Troubles { refused, last, is_last_valueless, last_body, .. } = &mut self.troubles;
         let is_known = last.0 == self.counters.records && last.1 == device;
+        if !is_known && std::mem::take(is_last_valueless) {
+            refused.extend(SubjectKey { device: &last.1, metric: None }, self.time.arrival_ms(), || Outcome::Missing);
+        }
         let key = SubjectKey { device, metric: None };
         match outcome {
             Outcome::Counted if is_known && self.record.outcomes.last() == Some(&outcome) => return,
-            Outcome::Counted => refused.end(key, self.time.arrival_ms()),
-            Outcome::Late | Outcome::Rejected(_) if !is_known => {
-                refused.extend(key, self.time.arrival_ms(), || outcome)
+            Outcome::Counted => {
+                *is_last_valueless = false;
+                refused.end(key, self.time.arrival_ms());
+            }
+            Outcome::Late | Outcome::Rejected(_) if !is_known || *is_last_valueless => {
+                *is_last_valueless = false;
+                refused.extend(key, self.time.arrival_ms(), || outcome);
+            }
+            Outcome::Missing if !is_known && candidate.missing_value().is_some() => {
+                let has_counted =
+                    self.record.outcomes.last() == Some(&Outcome::Counted) && *last_body == candidate.body;
+                *is_last_valueless = !has_counted;
             }
             _ => return,
         }
@@ -88,7 +106,11 @@ impl Engine {
         let now_ms = self.time.arrival_ms();
         let mut troubles = DeviceTroubles::default();
         for streak in self.troubles.refused.ongoing(STREAK_MIN, now_ms) {
-            troubles.refused.entry(streak.cause.label().to_owned()).or_default().add(&streak.device);
+            let devices = match streak.cause {
+                Outcome::Missing => troubles.valueless.get_or_insert_default(),
+                cause => troubles.refused.entry(cause.label().to_owned()).or_default(),
+            };
+            devices.add(&streak.device);
         }
         troubles.failing_labels = by_name(self.troubles.labels.ongoing(1, now_ms));
         // The repair or a change of the settings may come long before the next reading.

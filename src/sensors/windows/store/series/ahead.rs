@@ -6,12 +6,50 @@ use super::value::Value;
 use crate::settings::Settings;
 use crate::store::open_batch::OpenBatch;
 
+/// A record in a backlog, where a time that was ahead when it was written has long since passed.
+#[derive(Clone, Copy)]
+pub(crate) struct Backlog {
+    pub(crate) arrival_ms: i64,
+    /// No series counts as silent before this time.
+    pub(crate) silent_since_ms: i64,
+}
+
 impl Series {
     /// The watermark, or the time of a reading that is ahead of it.
     pub(crate) fn newest_ms(&self, settings: &Settings) -> i64 {
         let lanes = Definition::all(settings).flat_map(|it| [it.windows(), it.lane(lane::PANES)]);
         let last_of = |lane| Some(Value::window(self.get((lane, self.last(lane)?))?)?.basic.last_ms);
         lanes.filter_map(last_of).fold(self.metadata.watermark_ms, i64::max)
+    }
+
+    /// How far a reading that is not ahead may move the watermark. In a backlog, a leap waits for the next reading. Call it before
+    /// the reading is added.
+    #[inline(always)]
+    pub(crate) fn reach_of(&self, settings: &Settings, time_ms: i64, backlog: impl FnOnce() -> Option<Backlog>) -> i64 {
+        if let Some(leap_max_ms) = settings.input().settings.future_max_ms
+            && time_ms.saturating_sub(self.metadata.watermark_ms) > leap_max_ms
+            && let Some(backlog) = backlog()
+        {
+            return self.reach_in_backlog(settings, time_ms, leap_max_ms, backlog);
+        }
+        time_ms
+    }
+
+    #[inline(never)]
+    fn reach_in_backlog(&self, settings: &Settings, time_ms: i64, leap_max_ms: i64, backlog: Backlog) -> i64 {
+        if self.metadata.watermark_ms == i64::MIN {
+            return time_ms - Settings::TIMESTAMP_AHEAD_MAX_MS;
+        }
+        let newest_ms = self.newest_ms(settings);
+        let active_ms = self.metadata.active_ms.max(backlog.silent_since_ms);
+        let elapsed_ms = backlog.arrival_ms.saturating_sub(active_ms).max(0);
+        if (time_ms - newest_ms).saturating_sub(elapsed_ms) > leap_max_ms { newest_ms } else { time_ms }
+    }
+
+    /// The series' own time when it was last active. A reading that waits for the next one counts here, but not one that is ahead.
+    pub(crate) fn own_time_ms(&self, settings: &Settings) -> i64 {
+        let newest_ms = if settings.has_current_rules() { self.newest_ms(settings) } else { i64::MAX };
+        if newest_ms <= self.metadata.active_ms { newest_ms } else { self.metadata.watermark_ms }
     }
 
     /// Call it before a reading that is ahead is added. Returns how far the reading may move the watermark: a single one not at

@@ -115,7 +115,7 @@ impl Series {
             WindowView { totals: totals.as_ref(), is_final: true, ..self.view(definition, partition, window, content) };
         open.emit(self.device(), |text| definition.settings.output().format.write(text, &view));
         counters.windows_final += 1;
-        if !definition.settings.alarms().is_empty() {
+        if !definition.settings.alarms().is_empty() && view.is_partial != Some(true) {
             open.closed_windows.extend(ClosedWindow::of(definition.settings.alarms(), definition.index, &view));
         }
         if self.has_entry {

@@ -27,12 +27,12 @@ pub(crate) fn deadlines(
     wait_end_ms: impl Fn(i64, i64) -> i64 + Copy,
 ) -> impl Iterator<Item = (i64, ExpiryAction)> {
     let active_ms = series.metadata.active_ms.max(since_ms);
-    let watermark_ms = series.metadata.watermark_ms;
+    let own_time_ms = series.own_time_ms(settings);
     // When the series has been silent for `silence_ms`, and its own time has reached `time_ms`.
     let after = move |silence_ms: i64, time_ms: i64| {
-        wait_end_ms(active_ms, silence_ms.max(time_ms.saturating_sub(watermark_ms)))
+        wait_end_ms(active_ms, silence_ms.max(time_ms.saturating_sub(own_time_ms)))
     };
-    let is_known = watermark_ms > i64::MIN;
+    let is_known = series.metadata.watermark_ms > i64::MIN;
     let definitions = move || Definition::all(settings).filter(move |_| is_known);
     let close = definitions().filter_map(move |definition| {
         let idle_ms = definition.window.idle_close_ms?;

@@ -187,6 +187,7 @@ impl Series {
             totals: None,
             aggregates: definition.settings.aggregates_at(bounds.start_ms),
             has_optional_times: definition.settings.windows().iter().any(|window| window.fill_ms.is_some()),
+            is_partial: definition.settings.is_partial(definition.window, bounds.start_ms),
             is_final: false,
         }
     }

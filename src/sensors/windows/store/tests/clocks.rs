@@ -65,7 +65,13 @@ impl Partition {
     /// The input is proven to be consumed up to this time.
     fn prove(&mut self, now: i64) {
         let next = self.next();
-        let seen = InputObservation { now_ms: ms(now), since_ms: 0, interruption_ms: None, last_record_ms: None };
+        let seen = InputObservation {
+            now_ms: ms(now),
+            since_ms: 0,
+            interruption_ms: None,
+            last_record_ms: None,
+            grown_ms: None,
+        };
         self.pair.active.observe_input(next, seen);
         while !self.pair.active.tick(next, ms(now), 2) {
             self.commit();

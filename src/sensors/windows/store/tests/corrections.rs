@@ -16,7 +16,8 @@ const BEGIN_MS: i64 = 1_704_067_200_000;
 const MINUTE_MS: i64 = 60_000;
 
 fn settings(text: &str) -> Settings {
-    Settings::from_toml(&format!("[input]\ntopic = 't'\nlimits.max_future = 'off'\n{text}")).unwrap()
+    let settings = Settings::from_toml(&format!("[input]\ntopic = 't'\nlimits.max_future = 'off'\n{text}")).unwrap();
+    Arc::unwrap_or_clone(Arc::new(settings).without_window_defaults())
 }
 
 /// A partition that restores its state from the whole changelog after each commit.

@@ -54,7 +54,13 @@ impl Partition {
     }
 
     fn observe(&mut self, now_ms: i64) {
-        let seen = InputObservation { now_ms, since_ms: 0, interruption_ms: None, last_record_ms: Some(now_ms) };
+        let seen = InputObservation {
+            now_ms,
+            since_ms: 0,
+            interruption_ms: None,
+            last_record_ms: Some(now_ms),
+            grown_ms: None,
+        };
         self.pair.active.observe_input(self.next(), seen);
     }
 

@@ -66,14 +66,15 @@ impl InputWatch<'_> {
     }
 
     /// The time up to which silence counts, once the input is consumed up to `proven_ms`. Within `max_outage`, only a later record
-    /// shows that the devices could reach Kafka.
+    /// shows that the devices could reach Kafka. After the topic has grown, they may be sending to another partition.
     pub(crate) fn silence_limit_ms(&self, proven_ms: i64) -> i64 {
-        match (self.held_until_ms(), self.last_record_ms()) {
+        let limit_ms = match (self.held_until_ms(), self.last_record_ms()) {
             (Some(until_ms), Some(record_ms)) if proven_ms < until_ms => {
                 record_ms.saturating_sub(self.time.arrival_tolerance_ms())
             }
             _ => Fact::NO_HOLD,
-        }
+        };
+        limit_ms.min(self.time.grown_ms().unwrap_or(Fact::NO_HOLD))
     }
 
     /// Notes that the input was readable at `time_ms`, to which log time is about to rise. First records an outage if no active

@@ -8,7 +8,11 @@ pub(super) fn write(text: &mut Vec<u8>, window: &WindowView<'_>) {
     let start = text.len();
     let mut writer = MemberWriter { text, has_overflow: false };
     window.write_fields(&mut writer);
-    if writer.has_overflow {
+    let has_overflow = writer.has_overflow;
+    if window.partial_field() == Some(true) {
+        text.extend_from_slice(b",\"partial\":true");
+    }
+    if has_overflow {
         text.extend_from_slice(b",\"overflow\":true");
     }
     text.extend_from_slice(if window.is_final { &b",\"final\":true}"[..] } else { b",\"final\":false}" });

@@ -38,6 +38,8 @@ pub(crate) struct WindowView<'a> {
     /// Whether any output may lack a reading. A sink creates its columns from the first schema that it sees.
     pub(crate) has_optional_times: bool,
     pub(crate) aggregates: &'a Aggregates,
+    /// `None` if outputs have no such field.
+    pub(crate) is_partial: Option<bool>,
     pub(crate) is_final: bool,
 }
 
@@ -46,7 +48,7 @@ impl<'a> WindowView<'a> {
     pub(crate) const FIELDS: [&'static str; 8] =
         ["device", "metric", "window", "partition", "window_start_ms", "window_end_ms", "overflow", "final"];
 
-    /// Writes all fields except the last two, `overflow` and `final`.
+    /// Writes all fields except the flags at the end: `partial`, `overflow` and `final`.
     #[inline]
     pub(super) fn write_fields(&self, sink: &mut impl FieldSink<'a>) {
         sink.field(name!("device"), Value::Key(self.device));
@@ -77,6 +79,12 @@ impl<'a> WindowView<'a> {
         }
     }
 
+    /// A label of that name is older than the field, and keeps the name.
+    #[inline]
+    pub(super) fn partial_field(&self) -> Option<bool> {
+        self.is_partial.filter(|_| self.aggregates.labels.iter().all(|label| label.plain != "partial"))
+    }
+
     /// The encoded labels.
     pub(crate) fn labels(&self) -> &'a [u8] {
         match self.content {
@@ -92,7 +100,7 @@ impl<'a> WindowView<'a> {
         numbers
     }
 
-    /// Returns all fields. `overflow` is included even if it is false, because databases update rows field by field and
+    /// Returns all fields. A flag is included even if it is false, because databases update rows field by field and
     /// would keep an earlier `true`.
     pub(super) fn fields(&self) -> Vec<Field<'a>> {
         let mut fields: Vec<Field<'a>> = Vec::with_capacity(USUAL_FIELDS);
@@ -103,6 +111,7 @@ impl<'a> WindowView<'a> {
             }
         }
         let has_overflow = fields.iter().any(|(_, value)| matches!(value, Value::Double(None)));
+        fields.extend(self.partial_field().map(|is_partial| (name!("partial"), Value::Flag(is_partial))));
         fields.extend([(name!("overflow"), Value::Flag(has_overflow)), (name!("final"), Value::Flag(self.is_final))]);
         fields
     }

@@ -88,7 +88,9 @@ export function views({ self, leader, nodes, partitions }, more) {
     const claims = node.replicas.filter(({ role }) => role === "active").map(({ partition }) => partition);
     const given = partitions.filter(({ active }) => active?.node_id === node.node_id).map(({ partition }) => partition);
     const [lacking, foreign] = [except(given, claims), except(claims, given)];
-    const settings = node.config_hash === asked?.config_hash && node.semantics_hash === asked?.semantics_hash;
+    // A node without replicas knows only its file, which may omit what the cluster has stored.
+    const computes = node.replicas.length > 0 && asked !== undefined && asked.replicas.length > 0;
+    const settings = node.config_hash === asked?.config_hash && (!computes || node.semantics_hash === asked.semantics_hash);
     const differs = [
       node.leader !== (leader?.node_id ?? null) && `${shown(self.slot)} knows ${name(leader?.node_id)} as leader`,
       lacking.length > 0 && `it does not work on ${listed(lacking)} yet`,

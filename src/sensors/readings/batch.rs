@@ -1,0 +1,131 @@
+//! Puts the readings of each series in one record into the order of their times. SEMANTICS 4.
+//!
+//! A logger may list its newest reading first, and nothing shows that before the record's end. A candidate borrows from the
+//! decoder, so the candidates of a record with several times are copied first. Records with one time bypass all this.
+
+use std::cell::Cell;
+use std::hash::{BuildHasher as _, RandomState};
+
+use hashbrown::HashTable;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::mapping::evidence::copies::{Content, Copies, RETAINED_MAX, Texts};
+use crate::{Candidate, Input, InputRecord, Reader};
+
+/// How the readings of a record are ordered.
+#[derive(Clone, Copy, Debug)]
+pub struct TimeOrder {
+    /// A later time comes from a clock that is ahead, and does not put a reading off.
+    pub trusted_until_ms: i64,
+    /// Whether the candidates must keep their descriptions.
+    pub is_explained: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Batch {
+    copies: Copies,
+    /// The hash of each series, and its last time so far.
+    last_times: HashTable<(u64, i64)>,
+    seed: u64,
+}
+
+impl Batch {
+    fn new() -> Self {
+        Self { copies: Copies::default(), last_times: HashTable::new(), seed: RandomState::new().hash_one(0) }
+    }
+
+    /// Whether the times of some series may fall. Equal hashes of two series cost only time.
+    fn may_be_unordered(&mut self) -> bool {
+        let timed = || self.copies.entries().iter().filter(|entry| entry.has_time());
+        if timed().is_sorted_by_key(|entry| entry.time_ms) {
+            return false;
+        }
+        let last_times = &mut self.last_times;
+        last_times.clear();
+        last_times.shrink_to(RETAINED_MAX, |(hash, _)| *hash);
+        timed().any(|entry| {
+            let hash = xxh3_64_with_seed(self.copies.series_of(entry).0, self.seed);
+            let found = last_times.entry(hash, |(other, _)| *other == hash, |(other, _)| *other);
+            let (_, last_ms) = found.or_insert((hash, i64::MIN)).into_mut();
+            std::mem::replace(last_ms, entry.time_ms) > entry.time_ms
+        })
+    }
+
+    /// For each place in the record, the index of the entry that takes it. A series keeps the places that it has.
+    fn order(&self, trusted_until_ms: i64) -> Vec<usize> {
+        let entries = self.copies.entries();
+        let series_of = |index: &usize| self.copies.series_of(&entries[*index]);
+        let mut order = Vec::from_iter(0..entries.len());
+        let mut places = order.clone();
+        places.retain(|index| entries[*index].content != Content::Nothing);
+        places.sort_by_key(series_of);
+        let mut by_time = Vec::new();
+        for places in places.chunk_by(|one, other| series_of(one) == series_of(other)) {
+            let mut next_ms = i64::MAX;
+            for &index in places.iter().rev() {
+                let entry = &entries[index];
+                if entry.has_time() {
+                    next_ms = if entry.time_ms > trusted_until_ms { entry.time_ms.min(next_ms) } else { entry.time_ms };
+                }
+                by_time.push((next_ms, index));
+            }
+            by_time.sort_unstable();
+            for (place, (_, index)) in places.iter().zip(by_time.drain(..)) {
+                order[*place] = index;
+            }
+        }
+        order
+    }
+
+    /// Visits the candidates in order, and empties the batch.
+    #[inline(never)]
+    fn drain(&mut self, trusted_until_ms: i64, visit: &mut impl FnMut(Candidate<'_>)) {
+        let order = if self.may_be_unordered() { self.order(trusted_until_ms) } else { Vec::new() };
+        for place in 0..self.copies.entries().len() {
+            visit(self.copies.candidate(order.get(place).copied().unwrap_or(place)));
+        }
+        self.copies.clear();
+    }
+}
+
+#[cold]
+fn texts(candidate: &Candidate<'_>, input: &Input, value: Option<&[u8]>) -> Texts {
+    Texts {
+        description: candidate.describe(),
+        why_no_reading: candidate.why_no_reading(),
+        hint: candidate.hint(input, value),
+    }
+}
+
+impl Reader {
+    /// Like [`Reader::read_remapped`]. With an `order`, the readings of each series come in the order of their times.
+    #[inline(always)]
+    pub fn read_in_order(
+        &mut self,
+        (earlier, input): (&[(i64, Input)], &Input),
+        record: &InputRecord<'_>,
+        order: Option<TimeOrder>,
+        mut visit: impl FnMut(Candidate<'_>),
+    ) {
+        // A panic drops the batch, so the next record finds none of this one's candidates.
+        let mut batch = self.batch.take().unwrap_or_else(|| Box::new(Batch::new()));
+        let has_several_times = Cell::new(false);
+        let mut take = |candidate: Candidate<'_>| match order {
+            Some(order) if has_several_times.get() => {
+                batch.copies.push(&candidate);
+                if order.is_explained {
+                    batch.copies.keep_texts(texts(&candidate, input, record.value));
+                }
+            }
+            _ => visit(candidate),
+        };
+        match earlier {
+            [] => self.read_noting(input, record, &has_several_times, take),
+            earlier => self.remap(earlier, input, record, &has_several_times, &mut take),
+        }
+        if let Some(order) = order.filter(|_| has_several_times.get()) {
+            batch.drain(order.trusted_until_ms, &mut visit);
+        }
+        self.batch = Some(batch);
+    }
+}

@@ -1,0 +1,34 @@
+"""The order in which the candidates of one record are applied (docs/reference/semantics.md, section 4)."""
+
+from collections import defaultdict
+from collections.abc import Callable
+
+from candidates import Candidate
+from order import STEP_MIN_MS
+from records import Refused
+
+
+def in_order(found: list[Candidate], time_of: Callable[[Candidate], int | Refused], arrival_ms: int) -> list[Candidate]:
+    """Each series keeps its places, and fills them in the order of its times."""
+    places: dict[tuple, list[int]] = defaultdict(list)
+    for place, candidate in enumerate(found):
+        if _has_series(candidate):
+            places[candidate.device, candidate.metric].append(place)
+    ordered = list(found)
+    for own in places.values():
+        counts_as: dict[int, float] = {}
+        following = float("inf")
+        for place in reversed(own):
+            time_ms = time_of(found[place])
+            if not isinstance(time_ms, Refused):
+                following = min(time_ms, following) if time_ms > arrival_ms + STEP_MIN_MS else time_ms
+            counts_as[place] = following
+        for place, source in zip(own, sorted(own, key=counts_as.__getitem__), strict=True):
+            ordered[place] = found[source]
+    return ordered
+
+
+def _has_series(candidate: Candidate) -> bool:
+    if candidate.is_left_out or isinstance(candidate.device, Refused) or not isinstance(candidate.metric, str):
+        return False
+    return not isinstance(candidate.value, Refused) or candidate.value.reason == "missing"

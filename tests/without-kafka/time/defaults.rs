@@ -1,0 +1,139 @@
+//! Ordinary devices under settings that declare nothing but the shape of their records.
+
+use hotspare_fleet::ledger::fleet::Reading;
+use hotspare_fleet::ledger::settings::{DrawnSettings, pick};
+use hotspare_fleet::ledger::{Ledger, Sent, Stage};
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
+use super::partition::{BEGIN_MS, MINUTE_MS, PREVIOUS_RULES_VERSION, Partition, RULES_VERSION, ms};
+use super::seeds;
+
+const HOUR_MS: i64 = 60 * MINUTE_MS;
+const DAY_MS: i64 = 24 * HOUR_MS;
+
+/// Lets time pass in long steps, in which the active keeps watching its input.
+fn wait(partition: &mut Partition, until_ms: i64) {
+    while partition.now_ms < until_ms {
+        partition.now_ms = until_ms.min(partition.now_ms + 6 * HOUR_MS);
+        partition.prove();
+    }
+}
+
+#[test]
+fn daily_weekly_and_monthly_uploads_in_any_order_lose_nothing() {
+    for seed in seeds(12) {
+        let random = &mut ChaCha8Rng::seed_from_u64(seed);
+        let settings = DrawnSettings::defaults(pick(random, &[HOUR_MS, DAY_MS]));
+        let mut partition = Partition::new(&settings.toml_for_batches(), RULES_VERSION);
+        partition.is_append_time = random.random_bool(0.5);
+        let mut ledger = Ledger::new(vec![settings]);
+        let mut uploads = [1, 7, 31].map(|days| (days, Vec::new()));
+        let mut sent = 0;
+        for step in 1..=63 * 4 {
+            let now_ms = BEGIN_MS + step * 6 * HOUR_MS;
+            wait(&mut partition, now_ms);
+            for (days, buffer) in &mut uploads {
+                let time_ms = now_ms - random.random_range(1..HOUR_MS);
+                buffer.push(Reading { device: format!("m{days}"), partition: 0, time_ms, value: sent + step });
+                if step % (*days * 4) == 0 {
+                    partition.read(now_ms, &Reading::batch_json(buffer));
+                    for reading in buffer.drain(..) {
+                        ledger.record(Sent { reading, arrival_ms: now_ms..=now_ms, offset: 0, outages_ms: 0 });
+                        sent += 1;
+                    }
+                }
+            }
+            if random.random_bool(0.02) {
+                partition.fail_over();
+            }
+        }
+        let end_ms = partition.now_ms + 38 * DAY_MS;
+        wait(&mut partition, end_ms);
+        let published: i64 = uploads.iter().flat_map(|(days, _)| partition.counts(&format!("m{days}"))).sum();
+        assert_eq!(published, sent, "seed {seed}");
+        for output in &partition.outputs {
+            ledger.publish(output.to_string().as_bytes()).unwrap();
+        }
+        ledger.check(0, Stage::Silent).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+    }
+}
+
+#[test]
+fn a_stray_timestamp_makes_no_reading_of_a_backlog_late() {
+    for (interval, stray, lead) in [(1, 5, 50), (1, 0, 50), (10, 5, 50), (10, 1, 600), (60, 9, 200)] {
+        let mut partition = Partition::new("[window]\nsize = '10m'", RULES_VERSION);
+        partition.now_ms = ms(3 * 24 * 60);
+        for number in 0..30 {
+            let minute = number * interval + if number == stray { lead } else { 0 };
+            assert!(partition.send("a", ms(minute), 1.0), "reading {number}, each {interval} minutes");
+        }
+    }
+}
+
+#[test]
+fn the_last_reading_of_a_backlog_does_not_delay_idle_close() {
+    let mut partition = Partition::new("[window]\nidle_close = '10m'", RULES_VERSION);
+    partition.now_ms = ms(600);
+    for minute in [55, 175] {
+        partition.send("a", ms(minute), 1.0);
+    }
+    partition.wait_until(612);
+    assert_eq!(partition.counts("a"), [1, 1]);
+}
+
+#[test]
+fn an_open_alarm_ends_by_age_only_if_a_setting_says_so() {
+    const RULE: &str = "[[alarm]]\nname = 'wet'\nraise = 'value == 1'";
+    for (input, rules, is_upgraded, events) in [
+        ("", RULES_VERSION, false, 1),
+        ("", PREVIOUS_RULES_VERSION, false, 2),
+        ("", PREVIOUS_RULES_VERSION, true, 1),
+        ("alarm_retention = '30d'", RULES_VERSION, false, 2),
+        ("alarm_retention = '30d'", PREVIOUS_RULES_VERSION, true, 2),
+    ] {
+        let mut partition = Partition::new(&format!("{input}\n{RULE}"), rules);
+        partition.send("a", ms(0), 1.0);
+        if is_upgraded {
+            partition.upgrade();
+        }
+        wait(&mut partition, BEGIN_MS + 45 * DAY_MS);
+        assert_eq!(partition.event_count("wet", "a"), events, "{input}, rules {rules}, {is_upgraded}");
+        if events == 1 {
+            partition.configure(&format!("alarm_retention = '30d'\n{RULE}")).unwrap();
+            wait(&mut partition, BEGIN_MS + 46 * DAY_MS);
+            assert_eq!(partition.event_count("wet", "a"), 2);
+        }
+    }
+}
+
+#[test]
+fn a_grown_topic_holds_the_silence_of_its_devices() {
+    for is_append_time in [false, true] {
+        let mut partition = Partition::new("[[alarm]]\nname = 'offline'\nsilent = '5m'", RULES_VERSION);
+        partition.is_append_time = is_append_time;
+        partition.send("moved", ms(0), 1.0);
+        partition.wait_until(1);
+        partition.seen.grown_ms = Some(ms(1));
+        for minute in 2..20 {
+            partition.wait_until(minute);
+            partition.send("stays", ms(minute), 1.0);
+        }
+        assert_eq!(partition.event_count("offline", "moved"), 0);
+        partition.seen.grown_ms = None;
+        partition.wait_until(20);
+        assert_eq!(["moved", "stays"].map(|device| partition.event_count("offline", device)), [1, 0]);
+    }
+}
+
+#[test]
+fn only_a_device_without_any_value_is_named() {
+    let mut partition =
+        Partition::new("value = [{ name = 'a', pointer = '/a' }, { name = 'b', pointer = '/b' }]", RULES_VERSION);
+    for minute in 0..5 {
+        for (device, values) in [("broken", "null,\"b\":null"), ("first", "1,\"b\":null"), ("second", "null,\"b\":1")] {
+            partition.read(ms(minute), &format!(r#"{{"device_id":"{device}","ts":{},"a":{values}}}"#, ms(minute)));
+        }
+    }
+    assert_eq!(partition.active.device_troubles().valueless.unwrap().examples, ["broken"]);
+}
