@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import os
 import re
 import shutil
 import signal
@@ -40,6 +41,16 @@ def difference(wanted: Windows, found: Windows) -> str:
     return "\n".join([f"{len(keys)} of {len(wanted)} windows differ", *examples])
 
 
+def delete_records(work: Path, bootstrap: str, topic: str) -> None:
+    def tool(name: str, *arguments: object) -> str:
+        return str(run("java", "-cp", f"{os.environ['KAFKA_LIBS']}/*", f"org.apache.kafka.tools.{name}", "--bootstrap-server", bootstrap, *arguments).stdout)
+
+    ends = re.findall(rf"^{topic}:(\d+):(\d+)$", tool("GetOffsetShell", "--topic", topic), re.MULTILINE)
+    partitions = [{"topic": topic, "partition": int(partition), "offset": int(end)} for partition, end in ends]
+    (work / "cut.json").write_text(json.dumps({"version": 1, "partitions": partitions}))
+    tool("DeleteRecordsCommand", "--offset-json-file", work / "cut.json")
+
+
 def play(program: Path, work: Path, bootstrap: str, topics: list[str]) -> int:
     recipes = [kind(program, work, bootstrap, kind.heading.split()[0].lower(), topics) for kind in (PostgreSql, InfluxDb, ClickHouse)]
     nodes = [recipe.node for recipe in recipes]
@@ -47,6 +58,10 @@ def play(program: Path, work: Path, bootstrap: str, topics: list[str]) -> int:
     try:
         (work / "odd.jsonl").write_text("".join(json.dumps(reading | {"ts": int(time.time() * 1000) - reading.get("age_ms", 0)}) + "\n" for reading in ODD))
         send = [program, "generate", "--kafka", bootstrap, "--topic", "readings"]
+        # Only a cluster that starts on a topic with deleted records has the field `partial`.
+        for topic in topics[1:]:
+            run(*send[:-1], topic, "--replay", work / "odd.jsonl")
+            delete_records(work, bootstrap, topic)
         for topic in topics:
             run(*send[:-1], topic, "--replay", work / "odd.jsonl")
         for recipe in recipes:
@@ -86,6 +101,8 @@ def is_equal(recipe: Recipe, program: Path, config: Path, count: int) -> bool:
         wait_for(f"equal windows in {recipe.heading}", WITHIN_S, compare)
         if {key.topic for key, window in state["database"].items() if window.count == 0} != set(recipe.topics):
             raise RuntimeError("a topic has no filled window")
+        if {key.topic for key, window in state["database"].items() if window.partial} != set(recipe.topics[1:]):
+            raise RuntimeError("the partial windows are not those of the topic with deleted records")
         key = next(key for key, window in state["topic"].items() if window.count == 0)
         rows = recipe.last_day(key.device, key.metric)
         wanted = sum(window.final for other, window in state["topic"].items() if other[:2] == key[:2])

@@ -36,6 +36,7 @@ class Window(NamedTuple):
     max: float | None
     first: float | None
     last: float | None
+    partial: bool
     overflow: bool
     final: bool
 
@@ -47,7 +48,7 @@ def window_of(row: dict) -> tuple[Key, Window]:
     """Of an object with the names of the plain JSON."""
     key = Key(row["device"], row["metric"], row.get("topic") or "readings", int(row["partition"]), row["window_start_ms"])
     numbers = [None if row[name] is None else float(row[name]) for name in ("sum", "mean", "min", "max", "first", "last")]
-    return key, Window(row["window_end_ms"], int(row["count"]), *numbers, bool(row.get("overflow")), bool(row["final"]))
+    return key, Window(row["window_end_ms"], int(row["count"]), *numbers, bool(row.get("partial")), bool(row.get("overflow")), bool(row["final"]))
 
 
 class Recipe:
@@ -168,7 +169,7 @@ class PostgreSql(Recipe):
             if task["state"] == "FAILED":
                 raise RuntimeError(task["trace"])
         in_ms = ", ".join(f"(extract(epoch FROM {name}) * 1000)::bigint AS {name}" for name in ("window_start_ms", "window_end_ms"))
-        others = "device, metric, topic, partition, count, sum, mean, min, max, first, last, overflow, final"
+        others = "device, metric, topic, partition, count, sum, mean, min, max, first, last, partial, overflow, final"
         rows = self.psql("plant", f"SELECT row_to_json(w) FROM (SELECT {in_ms}, {others} FROM windows) AS w")
         return dict(window_of(json.loads(row)) for row in rows.splitlines())
 
@@ -236,7 +237,7 @@ class ClickHouse(Recipe):
         # As bits, because this library writes 1.7e308 as 1.7e38.
         doubles = ("sum", "mean", "min", "max", "first", "last")
         bits = ", ".join(f"reinterpretAsInt64({name}) AS {name}_bits" for name in doubles)
-        rows = str(self.session.query(f"SELECT device, metric, topic, partition, count, overflow, final, {in_ms}, {bits} FROM windows FINAL", "JSONEachRow"))
+        rows = str(self.session.query(f"SELECT device, metric, topic, partition, count, partial, overflow, final, {in_ms}, {bits} FROM windows FINAL", "JSONEachRow"))
         found = {}
         for row in map(json.loads, rows.splitlines()):
             numbers = [row[f"{name}_bits"] for name in doubles]
