@@ -258,9 +258,9 @@ class Alarms:
                 self._raise(subject, rule, since_ms, deadline_ms, subject.followed and subject.followed.value, subject.labels)
             else:
                 self._complete_duration(subject, rule)
-        if retention_ms := self.config.windows[0].retention_ms:
-            for subject in self.subjects.values():
-                subject.is_dead |= is_due(wait_end(self.outages, subject.last_sign(), retention_ms), subject, None)
+        for subject in self.subjects.values():
+            if wait_ms := self._kept_ms(subject) if self._is_kept(subject) else self.config.windows[0].retention_ms:
+                subject.is_dead |= is_due(wait_end(self.outages, subject.last_sign(), wait_ms), subject, None)
 
     def _deadlines(self, subject: Subject) -> Iterator[tuple[int, Subject, AlarmRule | None]]:
         """Those of the rules in their order, then that of forgetting."""
@@ -273,14 +273,20 @@ class Alarms:
             elif rule.latest and rule.name in subject.durations:
                 time_ms, arrival_ms = subject.paces[rule.name]
                 yield wait_end(self.unreadable, arrival_ms, _duration_end(subject, rule) - time_ms), subject, rule
+        if not self._is_kept(subject):
+            yield wait_end(self.outages, subject.last_sign(), self._kept_ms(subject)), subject, None
+
+    def _is_kept(self, subject: Subject) -> bool:
+        """Whether it is never forgotten, because of an open alarm."""
+        return bool(subject.open) and not self.config.windows[0].retention_ms and self.config.input.alarm_retention_ms is None
+
+    def _kept_ms(self, subject: Subject) -> int:
         longest_ms = max(max(rule.silent_ms, rule.for_ms, rule.clear_for_ms) for rule in self.config.alarms)
         kept_ms = self.config.windows[0].retention_ms or 0
-        if subject.open and not kept_ms and self.config.input.alarm_retention_ms is None:
-            return
         is_waiting = any(it.kind() == "readings" and it.name in subject.durations for it in self.config.alarms)
         if not kept_ms or subject.raised or subject.excluded or subject.admitted or is_waiting or subject.latest:
             kept_ms += (self.config.input.alarm_retention_ms or 30 * 86_400_000) + longest_ms
-        yield wait_end(self.outages, subject.last_sign(), kept_ms), subject, None
+        return kept_ms
 
     def change(self, config: Config, log_time_ms: int, known: list[tuple[int, bytes, str, Labels]]) -> None:
         """Continues with other settings. `known` has the watermark, device, metric and labels of each series."""

@@ -1,14 +1,15 @@
 """The order in which the candidates of one record are applied (docs/reference/semantics.md, section 4)."""
 
 from collections import defaultdict
-from collections.abc import Callable
 
 from candidates import Candidate
+from input_config import Input
 from order import STEP_MIN_MS
-from records import Refused
+from records import Record, Refused
+from times import is_replaced, plausible
 
 
-def in_order(found: list[Candidate], time_of: Callable[[Candidate], int | Refused], arrival_ms: int) -> list[Candidate]:
+def in_order(found: list[Candidate], rules: Input, record: Record, arrival_ms: int) -> list[Candidate]:
     """Each series keeps its places, and fills them in the order of its times."""
     places: dict[tuple, list[int]] = defaultdict(list)
     for place, candidate in enumerate(found):
@@ -19,9 +20,10 @@ def in_order(found: list[Candidate], time_of: Callable[[Candidate], int | Refuse
         counts_as: dict[int, float] = {}
         following = float("inf")
         for place in reversed(own):
-            time_ms = time_of(found[place])
-            if not isinstance(time_ms, Refused):
-                following = min(time_ms, following) if time_ms > arrival_ms + STEP_MIN_MS else time_ms
+            sent_ms = found[place].time_ms
+            if not isinstance(sent_ms, Refused) and not isinstance(time_ms := plausible(rules, record, sent_ms), Refused):
+                is_trusted = time_ms <= arrival_ms + STEP_MIN_MS and not is_replaced(rules, record, sent_ms)
+                following = time_ms if is_trusted else min(time_ms, following)
             counts_as[place] = following
         for place, source in zip(own, sorted(own, key=counts_as.__getitem__), strict=True):
             ordered[place] = found[source]

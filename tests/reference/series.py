@@ -162,6 +162,7 @@ class Series:
         self.definitions = []
         self.follow(config)
         self.watermark = NEVER
+        self.leap = NEVER  # the time of the last reading, if it has leapt
         self.active_ms = 0
         self.identities = {}  # identity -> log time at which it was counted
 
@@ -202,7 +203,7 @@ class Series:
             definition.take_over(self.definitions)
         for definition in taking:
             definition.add_point(time_ms, value)
-        self.watermark = max(self.watermark, reached)
+        self.watermark, self.leap = max(self.watermark, reached), NEVER
         return True
 
     def newest_time(self) -> float:
@@ -211,7 +212,7 @@ class Series:
 
     def own_time(self) -> float:
         """At the time when the series was last active."""
-        return self.newest_time() if self.newest_time() <= self.active_ms else self.watermark
+        return max(self.watermark, self.leap)
 
     def newest_end(self):
         return max(definition.newest_end() for definition in self.definitions)

@@ -60,6 +60,11 @@ def plausible(rules, record, time_ms):
     return Refused("before_min_time") if isinstance(time_ms, int) and time_ms < rules.min_time_ms else time_ms
 
 
+def is_replaced(rules: Input, record: Record, time_ms: int) -> bool:
+    """Whether a time that is not refused counts at the record's timestamp."""
+    return _implausibility(rules, record, time_ms) is not None
+
+
 def _unshifted(rules: Input, record: Record, time_ms: int) -> int | Refused:
     refusal = _implausibility(rules, record, time_ms)
     if refusal is None:

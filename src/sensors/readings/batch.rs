@@ -65,7 +65,8 @@ impl Batch {
             for &index in places.iter().rev() {
                 let entry = &entries[index];
                 if entry.has_time() {
-                    next_ms = if entry.time_ms > trusted_until_ms { entry.time_ms.min(next_ms) } else { entry.time_ms };
+                    let is_trusted = entry.time_ms <= trusted_until_ms && !entry.is_time_replaced;
+                    next_ms = if is_trusted { entry.time_ms } else { entry.time_ms.min(next_ms) };
                 }
                 by_time.push((next_ms, index));
             }
@@ -113,6 +114,9 @@ impl Reader {
         let mut take = |candidate: Candidate<'_>| match order {
             Some(order) if has_several_times.get() => {
                 batch.copies.push(&candidate);
+                if input.settings.time.record_time_if_implausible {
+                    batch.copies.note_replaced_time(&candidate);
+                }
                 if order.is_explained {
                     batch.copies.keep_texts(texts(&candidate, input, record.value));
                 }

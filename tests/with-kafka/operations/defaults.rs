@@ -62,6 +62,20 @@ fn windows_that_may_lack_deleted_readings_say_so_and_raise_no_alarm() {
 }
 
 #[test]
+fn a_start_long_after_the_deleted_records_gives_complete_windows() {
+    let start = jiff::Timestamp::from_millisecond(yesterday_ms()).expect("a time");
+    let settings = format!("window.size = '1h'\ninput.start = '{start}'");
+    let mut cluster = TestCluster::of(Broker::shared(), 1, 1).config(&settings).prepare();
+    for device in ["a", "b", "c"] {
+        cluster.broker.produce(&cluster.topic, &three_hours(0, device, yesterday_ms() - 24 * HOUR_MS));
+    }
+    cluster.broker.produce(&cluster.topic, &three_hours(0, "new", yesterday_ms()));
+    cluster.broker.delete_records(&cluster.topic, 2);
+    cluster.nodes[0].start();
+    assert_eq!(finals(&mut cluster, "new"), json!([[6, null], [6, null], [6, null]]));
+}
+
+#[test]
 fn a_cluster_that_started_on_a_whole_input_never_gets_the_field() {
     let mut cluster = TestCluster::start(1, 1, "window.size = '1h'\noutput.format = 'connect'");
     cluster.broker.produce(&cluster.topic, &three_hours(0, "first", yesterday_ms()));

@@ -83,6 +83,50 @@ fn the_last_reading_of_a_backlog_does_not_delay_idle_close() {
 }
 
 #[test]
+fn the_last_reading_of_an_upload_closes_its_windows_after_a_minute() {
+    let mut partition = Partition::new("", RULES_VERSION);
+    for day in 1..4 {
+        partition.wait_until(day * 1440 + 20);
+        for minute in ((day - 1) * 1440 + 30..=day * 1440 + 15).step_by(15) {
+            assert!(partition.send("a", ms(minute), 1.0));
+        }
+        partition.fail_over();
+        partition.wait_until(day * 1440 + 22);
+        assert_eq!(partition.counts("a").len(), usize::try_from(day * 24).unwrap());
+    }
+}
+
+#[test]
+fn a_first_reading_from_a_fast_clock_does_not_delay_idle_close() {
+    let mut partition = Partition::new("[window]\nsize = '10m'\ngrace = '0s'\nidle_close = '10m'", RULES_VERSION);
+    partition.now_ms = ms(2);
+    partition.read(ms(0), &format!(r#"{{"device_id":"a","ts":{},"value":1}}"#, ms(3)));
+    partition.wait_until(14);
+    assert_eq!(partition.counts("a"), [1]);
+}
+
+#[test]
+fn a_reading_from_a_lost_clock_keeps_its_place_in_a_batch() {
+    let settings = "records = ''\ntime.on_implausible = 'record_time'\n[[alarm]]\nname = 'wet'\nraise = 'value == 1'";
+    let mut partition = Partition::new(settings, RULES_VERSION);
+    partition.now_ms = ms(30);
+    let batch =
+        [(0, 0), (ms(29), 1)].map(|(ts, value)| serde_json::json!({"device_id": "a", "ts": ts, "value": value}));
+    partition.read(ms(30), &serde_json::json!(batch).to_string());
+    assert!(partition.events.iter().all(|event| event["state"] == "raised"), "{:?}", partition.events);
+}
+
+#[test]
+fn devices_that_stay_offline_give_way_to_new_ones_at_the_limit() {
+    let settings = "limits.max_entries = 30\n[window]\nidle_close = '1h'\n[[alarm]]\nname = 'offline'\nsilent = '1h'";
+    let mut partition = Partition::new(settings, RULES_VERSION);
+    for number in 0..20 {
+        assert!(partition.send(&format!("device-{number}"), partition.now_ms, 1.0), "device {number}");
+        wait(&mut partition, BEGIN_MS + (number + 1) * 10 * DAY_MS);
+    }
+}
+
+#[test]
 fn an_open_alarm_ends_by_age_only_if_a_setting_says_so() {
     const RULE: &str = "[[alarm]]\nname = 'wet'\nraise = 'value == 1'";
     for (input, rules, is_upgraded, events) in [

@@ -366,7 +366,7 @@ impl<M: StateMachine> Tenure<M> {
             if self.retry_until_deadline(begin, || self.has_cut_input(&settings, is_cut)).await? {
                 let mut written_ms = None;
                 if is_cut {
-                    written_ms = Some(self.retry_until_deadline(begin, || self.write_time_ms(start..end)).await?);
+                    written_ms = Some(self.retry_until_deadline(begin, || self.write_time_ms(first..end)).await?);
                 }
                 if let Some(next) = replica.state().plan_cut_input(start, written_ms, hotspare_os::wall_clock_ms()) {
                     if let Some(until) = next.partial_until() {

@@ -175,7 +175,11 @@ fn reason_of(error: TimeError) -> Reason {
 }
 
 #[inline(always)]
-fn check_time_limits(settings: &InputSettings, record: &InputRecord<'_>, time_ms: i64) -> Result<(), Reason> {
+pub(crate) fn check_time_limits(
+    settings: &InputSettings,
+    record: &InputRecord<'_>,
+    time_ms: i64,
+) -> Result<(), Reason> {
     if time_ms < settings.time_min_ms {
         return Err(Reason::BeforeMinTime);
     }

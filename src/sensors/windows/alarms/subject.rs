@@ -334,15 +334,16 @@ impl Subject {
         // Cleared alarms count too, so that no window can bring this deadline forward.
         let has_alarms = self.raises > 0 || self.alarms.iter().any(Alarm::is_waiting);
         let kept_ms = alarms.kept_ms(has_alarms || self.exclusions.is_some() || self.latest.is_some());
-        let forget = if alarms.keeps_open_alarms && self.alarms.iter().any(|alarm| alarm.raised.is_some()) {
-            None
-        } else {
-            wait_end(None, self.last_heard_ms(), kept_ms).map(|due_ms| (due_ms, Deadline::Forget))
-        };
-        let death = match alarms.dead_after_ms() {
-            Some(wait_ms) if !self.is_dead && wait_ms < kept_ms => wait_end(None, self.last_heard_ms(), wait_ms),
-            _ => None,
-        };
+        // A subject that is kept for its open alarm still gives way to new ones at a limit.
+        let (forget_ms, death_ms) =
+            if alarms.keeps_open_alarms && self.alarms.iter().any(|alarm| alarm.raised.is_some()) {
+                (None, Some(kept_ms))
+            } else {
+                (Some(kept_ms), alarms.dead_after_ms().filter(|wait_ms| *wait_ms < kept_ms))
+            };
+        let end_of = |wait_ms| wait_end(None, self.last_heard_ms(), wait_ms);
+        let forget = forget_ms.and_then(end_of).map(|due_ms| (due_ms, Deadline::Forget));
+        let death = death_ms.filter(|_| !self.is_dead).and_then(end_of);
         raises.chain(forget).chain(death.map(|due_ms| (due_ms, Deadline::MarkDead))).min()
     }
 

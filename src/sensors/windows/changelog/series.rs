@@ -22,6 +22,8 @@ pub(crate) struct SeriesMetadata {
     pub(crate) active_ms: i64,
     /// The length of the silence that has closed windows, until the watermark passes them too. Otherwise 0.
     pub(crate) silence_ms: u64,
+    /// The time of the last reading, if it was a leap in a backlog that the watermark has not followed.
+    pub(crate) leap_ms: i64,
     /// A summary of the windows that this series has closed for the first `[[window]]` table.
     first: ClosedWindows,
     /// One summary of closed windows per `[[window]]` table after the first. The vector ends at the last table that has closed a
@@ -54,9 +56,16 @@ impl SeriesMetadata {
         watermark_ms: i64::MIN,
         active_ms: i64::MIN,
         silence_ms: 0,
+        leap_ms: i64::MIN,
         first: ClosedWindows::NEVER,
         others: Vec::new(),
     };
+
+    /// The series' own time when it was last active.
+    #[inline]
+    pub(crate) fn own_time_ms(&self) -> i64 {
+        self.watermark_ms.max(self.leap_ms)
+    }
 
     #[inline]
     pub(crate) fn closed(&self, definition: u8) -> ClosedWindows {
@@ -106,11 +115,15 @@ pub(super) fn write_series_key(out: &mut Vec<u8>, key: SeriesKey<'_>) {
 /// number of tables. For each table follow the end of its latest closed window and, optionally, the latest reading in a closed
 /// window.
 ///
-/// Both versions end with `silence_ms`, unless it is 0.
+/// Both versions end with `silence_ms` and `leap_ms`. Without a leap, that is left out, and so is a silence of 0.
 pub(crate) fn write_series_value(out: &mut Vec<u8>, metadata: &SeriesMetadata) {
     write_times(out, metadata);
-    if metadata.silence_ms > 0 {
+    let has_leap = metadata.leap_ms > i64::MIN;
+    if metadata.silence_ms > 0 || has_leap {
         write_varint(out, metadata.silence_ms);
+    }
+    if has_leap {
+        out.extend_from_slice(&metadata.leap_ms.to_be_bytes());
     }
 }
 
@@ -187,18 +200,16 @@ pub(crate) fn read_series_value(value: &[u8]) -> Option<SeriesMetadata> {
     let mut metadata = match value.first() {
         Some(&VERSION) => {
             let (watermark_ms, closed_end_ms, active_ms) = (reader.i64()?, reader.i64()?, reader.i64()?);
-            SeriesMetadata {
-                watermark_ms,
-                active_ms,
-                silence_ms: 0,
-                first: ClosedWindows { closed_end_ms, last: None },
-                others: Vec::new(),
-            }
+            let first = ClosedWindows { closed_end_ms, last: None };
+            SeriesMetadata { watermark_ms, active_ms, first, ..SeriesMetadata::NEVER }
         }
         _ => read_definitions(&mut reader)?,
     };
     if !reader.is_at_end() {
-        metadata.silence_ms = reader.varint().filter(|silence_ms| *silence_ms > 0)?;
+        metadata.silence_ms = reader.varint()?;
+        if metadata.silence_ms == 0 || !reader.is_at_end() {
+            metadata.leap_ms = reader.i64().filter(|leap_ms| *leap_ms > i64::MIN)?;
+        }
     }
     if reader.is_at_end() { Some(metadata) } else { None }
 }
@@ -218,7 +229,7 @@ fn read_definitions(reader: &mut Reader<'_>) -> Option<SeriesMetadata> {
     let first = closed()?;
     let others: Vec<_> = (1..count).map(|_| closed()).collect::<Option<_>>()?;
     let is_canonical = others.last().map_or(first.last.is_some(), |last| *last != ClosedWindows::NEVER);
-    is_canonical.then_some(SeriesMetadata { watermark_ms, active_ms, silence_ms: 0, first, others })
+    is_canonical.then_some(SeriesMetadata { watermark_ms, active_ms, first, others, ..SeriesMetadata::NEVER })
 }
 
 /// Decodes a changelog value that holds only a log time, as log-time facts and deduplication entries do.
@@ -312,6 +323,10 @@ mod tests {
         let silent = SeriesMetadata { silence_ms: 300, ..metadata() };
         let value = written(|out| write_series_value(out, &silent));
         assert_eq!((hex(&value[25..]).as_str(), decode_series(&[2], &value)), ("ac02", Ok(silent)));
+        let leaping = SeriesMetadata { leap_ms: 7, ..metadata() };
+        let value = written(|out| write_series_value(out, &leaping));
+        assert_eq!((hex(&value[25..]).as_str(), decode_series(&[2], &value)), ("000000000000000007", Ok(leaping)));
+        assert!(decode_series(&[2], &value[..26]).is_err());
     }
 
     proptest! {

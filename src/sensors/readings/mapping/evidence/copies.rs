@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::{Candidate, Evidence, Reading};
+use crate::mapping::event_time::check_time_limits;
 use crate::mapping::identity::Identity;
 use crate::outcome::Outcome;
 
@@ -41,6 +42,8 @@ pub(crate) struct Entry {
     metric_at: usize,
     labels: Range<usize>,
     pub(crate) time_ms: i64,
+    /// Whether the record's timestamp stands in for an implausible time.
+    pub(crate) is_time_replaced: bool,
     value: f64,
     identity: Option<Identity>,
     since_ms: i64,
@@ -145,6 +148,7 @@ impl Copies {
             metric_at: reading.device.len(),
             labels: self.labels.len() - reading.labels.len()..self.labels.len(),
             time_ms: reading.time_ms,
+            is_time_replaced: false,
             value: reading.value,
             identity: reading.identity,
             since_ms: reading.since_ms,
@@ -158,6 +162,20 @@ impl Copies {
         let mut of_body = self.entries.iter().rev().take_while(|entry| entry.body == candidate.body);
         if !of_body.any(|entry| entry.failed_label.is_some()) {
             self.label_failures.push(candidate.why_label_failed());
+        }
+    }
+
+    /// Call it after [`Self::push`], with `on_implausible = "record_time"`.
+    #[inline(never)]
+    pub(crate) fn note_replaced_time(&mut self, candidate: &Candidate<'_>) {
+        if let (Evidence::Body(body), Some(entry)) = (&candidate.evidence, self.entries.last_mut()) {
+            let is_implausible =
+                |time_ms| check_time_limits(body.sources.settings(), body.sources.record(), time_ms).is_err();
+            // The record's timestamp is a rare time, and this decodes the time again.
+            let replacement_ms =
+                body.sources.record().timestamp_ms.saturating_add(body.sources.settings().time.shift_ms);
+            entry.is_time_replaced =
+                entry.time_ms == replacement_ms && body.sources.raw_time().is_ok_and(is_implausible);
         }
     }
 

@@ -9,7 +9,7 @@ use crate::alarms::Deadline;
 use crate::changelog::{Fact, SeriesMetadata};
 use crate::settings::Settings;
 use crate::store::ids::SeriesId;
-use crate::store::series::deadlines::{ExpiryAction, deadlines};
+use crate::store::series::deadlines::{ExpiryAction, LEAP_WAIT_MS, deadlines};
 use crate::store::series::definition::Definition;
 use crate::store::tables::subjects::SubjectId;
 
@@ -157,11 +157,11 @@ impl Engine {
         if let ExpiryAction::Announce(_) = action {
             series.announce_next(definition, &mut self.open);
         } else if let Some(window) = series.next_to_close(definition) {
-            let own_time_ms = series.own_time_ms(settings);
             series.close(definition, window, self.partition, &mut self.open, &mut self.counters);
-            // No next reading has come for a leap, and its last window is gone.
-            if series.own_time_ms(settings) < own_time_ms {
-                series.metadata.watermark_ms = own_time_ms;
+            // What the leap has closed is not a loss of `idle_close`.
+            let due_ms = definition.due_ms(window);
+            if due_ms <= series.metadata.leap_ms {
+                series.metadata.watermark_ms = series.metadata.watermark_ms.max(due_ms);
             }
         }
     }
@@ -193,8 +193,11 @@ impl Engine {
     /// Whether the timer of a loaded series fires before even the shortest timeout could end. That is so after most readings.
     #[inline]
     fn has_early_timer(&self, settings: &Settings, id: SeriesId) -> bool {
-        let earliest_ms =
-            || Some(self.series.get(id)?.metadata.active_ms.saturating_add(settings.first_deadline_after_ms()?));
+        let earliest_ms = || {
+            let (metadata, wait_ms) = (&self.series.get(id)?.metadata, settings.first_deadline_after_ms()?);
+            let wait_ms = if metadata.leap_ms > i64::MIN { wait_ms.min(LEAP_WAIT_MS) } else { wait_ms };
+            Some(metadata.active_ms.saturating_add(wait_ms))
+        };
         earliest_ms().is_some_and(|earliest_ms| self.series.timers().fires_by(earliest_ms, id))
     }
 

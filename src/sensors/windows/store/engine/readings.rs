@@ -63,7 +63,7 @@ impl Engine {
         {
             return false;
         }
-        series.metadata.watermark_ms = watermark_ms;
+        series.advance(reached_ms, Some(time_ms));
         self.newest_ms = self.newest_ms.max(time_ms);
         if has_entries {
             series.mark_entry_dirty(&mut self.open);
@@ -189,7 +189,7 @@ impl Engine {
             }
         }
         let before_ms = series.metadata.watermark_ms;
-        series.metadata.watermark_ms = before_ms.max(reached_ms);
+        series.advance(reached_ms, (has_value && ahead_of_ms.is_none()).then_some(reading.time_ms));
         self.newest_ms = self.newest_ms.max(reading.time_ms);
         let watermark_ms = series.metadata.watermark_ms;
         invariants::uphold(invariants::watermark_never_falls(before_ms, watermark_ms), Some(self.partition));

@@ -46,10 +46,12 @@ impl Series {
         if (time_ms - newest_ms).saturating_sub(elapsed_ms) > leap_max_ms { newest_ms } else { time_ms }
     }
 
-    /// The series' own time when it was last active. A reading that waits for the next one counts here, but not one that is ahead.
-    pub(crate) fn own_time_ms(&self, settings: &Settings) -> i64 {
-        let newest_ms = if settings.has_current_rules() { self.newest_ms(settings) } else { i64::MAX };
-        if newest_ms <= self.metadata.active_ms { newest_ms } else { self.metadata.watermark_ms }
+    /// Moves the watermark for a reading that a window has taken. `trusted_ms` is its time, unless it is ahead or has no value.
+    #[inline(always)]
+    pub(crate) fn advance(&mut self, reached_ms: i64, trusted_ms: Option<i64>) {
+        let watermark_ms = self.metadata.watermark_ms.max(reached_ms);
+        self.metadata.watermark_ms = watermark_ms;
+        self.metadata.leap_ms = trusted_ms.filter(|time_ms| *time_ms > watermark_ms).unwrap_or(i64::MIN);
     }
 
     /// Call it before a reading that is ahead is added. Returns how far the reading may move the watermark: a single one not at

@@ -6,6 +6,9 @@ use crate::settings::{Emit, Settings};
 
 /// How long `idle_close` waits after the end of a window for a meter reading that was taken exactly then, even without a grace.
 const EDGE_WAIT_MS: i64 = 60_000;
+/// A leap counts once its series has been silent for this long. Log time passes only at the end of the input, so the backlog has
+/// no next reading then.
+pub(crate) const LEAP_WAIT_MS: i64 = 60_000;
 
 /// The action to take at a deadline. The numbers are indices of `[[window]]` tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +30,7 @@ pub(crate) fn deadlines(
     wait_end_ms: impl Fn(i64, i64) -> i64 + Copy,
 ) -> impl Iterator<Item = (i64, ExpiryAction)> {
     let active_ms = series.metadata.active_ms.max(since_ms);
-    let own_time_ms = series.own_time_ms(settings);
+    let own_time_ms = series.metadata.own_time_ms();
     // When the series has been silent for `silence_ms`, and its own time has reached `time_ms`.
     let after = move |silence_ms: i64, time_ms: i64| {
         wait_end_ms(active_ms, silence_ms.max(time_ms.saturating_sub(own_time_ms)))
@@ -47,6 +50,11 @@ pub(crate) fn deadlines(
         };
         Some((due_ms, ExpiryAction::Close(definition.index)))
     });
+    let leap = definitions().filter(|_| series.metadata.leap_ms > i64::MIN).filter_map(move |definition| {
+        let due_ms = definition.due_ms(series.next_to_close(definition)?);
+        (due_ms <= series.metadata.leap_ms)
+            .then(|| (wait_end_ms(active_ms, LEAP_WAIT_MS), ExpiryAction::Close(definition.index)))
+    });
     let announce = definitions().filter(|_| settings.emit() == Emit::OnTime).filter_map(move |definition| {
         let end_ms = series.next_to_announce(definition)?.end_ms;
         Some((end_ms, ExpiryAction::Announce(definition.index)))
@@ -56,7 +64,7 @@ pub(crate) fn deadlines(
         (after(wait_ms, time_ms).max(time_ms), ExpiryAction::Forget)
     });
     let retire = (settings.is_retired() && is_known).then_some((i64::MIN, ExpiryAction::Forget));
-    close.chain(announce).chain(forget).chain(retire)
+    close.chain(leap).chain(announce).chain(forget).chain(retire)
 }
 
 impl Series {

@@ -90,7 +90,8 @@ export function views({ self, leader, nodes, partitions }, more) {
     const [lacking, foreign] = [except(given, claims), except(claims, given)];
     // A node without replicas knows only its file, which may omit what the cluster has stored.
     const computes = node.replicas.length > 0 && asked !== undefined && asked.replicas.length > 0;
-    const settings = node.config_hash === asked?.config_hash && (!computes || node.semantics_hash === asked.semantics_hash);
+    const settings =
+      node.config_hash === asked?.config_hash && (!computes || node.semantics_hash === asked.semantics_hash);
     const differs = [
       node.leader !== (leader?.node_id ?? null) && `${shown(self.slot)} knows ${name(leader?.node_id)} as leader`,
       lacking.length > 0 && `it does not work on ${listed(lacking)} yet`,
