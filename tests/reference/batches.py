@@ -11,7 +11,7 @@ from times import is_replaced, plausible
 
 def in_order(found: list[Candidate], rules: Input, record: Record, arrival_ms: int) -> list[Candidate]:
     """Each series keeps its places, and fills them in the order of its times."""
-    places: dict[tuple, list[int]] = defaultdict(list)
+    places: dict[tuple[object, object], list[int]] = defaultdict(list)
     for place, candidate in enumerate(found):
         if _has_series(candidate):
             places[candidate.device, candidate.metric].append(place)
