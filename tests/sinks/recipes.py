@@ -63,7 +63,7 @@ class Recipe:
         self.log = (self.folder / "log").open("ab")
         self.addresses = {"kafka:9092": bootstrap, "plant-windows": f"{cluster}-windows"}
         self.processes: dict[str, subprocess.Popen] = {}
-        output = self.blocks("toml")[0] + '[window]\nidle_close = "1h"\nfill = "1m"\n'
+        output = self.blocks("toml")[0] + '[window]\ngrace = "0s"\nidle_close = "1h"\nfill = "1m"\n'
         if len(topics) > 1:
             output += f'[input]\ntopic = ""\ntopics = {json.dumps(topics)}\n'
         (self.node,) = Cluster(program, self.folder, bootstrap, nodes=1, window="5s", name=cluster, topic="readings", overrides=output).nodes
