@@ -224,6 +224,8 @@ pub fn config(shape: Shape, slot: &str, folder: &Path, settings: &str, seed: u64
         format!("auth.tokens_file=\"{}\"", tokens.display()),
         format!("replication.standbys={standbys}"),
         "raft.snapshot_entries=50".to_owned(),
+        // The model of Kafka has no requests that change a topic, so the simulated operator adopts.
+        "input.adopt_automatically=false".to_owned(),
     ];
     if shape.trial == Trial::Absence {
         sets.extend(Absence::of_seed(seed).settings(host));

@@ -400,9 +400,11 @@ pub async fn run_simulated(
     stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
     let health = Arc::new(Health::default());
-    let (parts, _input_watch) =
+    let (parts, input_watch) =
         start_control_plane(config, log, Statuses::default(), routes, &health, &VersionOverride::default(), None)
             .await?;
+    // Nothing searches for moved devices here, so the adoption ends the hold of a grown topic.
+    *input_watch.settled_partitions.lock() = Some(u32::MAX);
     started(&parts.cluster, &parts.context.statuses, &health, &parts.table);
     let cluster = parts.cluster.clone();
     let (end_work, work_ended) = channel(false);
