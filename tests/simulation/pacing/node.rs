@@ -138,8 +138,7 @@ impl Run {
             log: Arc::new(log),
             settings: Arc::new(
                 Settings::from_toml(&format!("[input]\ntopic = 'readings'\n{settings}")).expect("valid"),
-            )
-            .without_window_defaults(),
+            ),
             options: ActiveOptions {
                 commit_interval: Duration::from_millis(100),
                 is_interval_flexible: true,
