@@ -19,7 +19,7 @@ pub mod network;
 pub mod node;
 pub mod webhook;
 pub mod ports {
-    pub use hotspare_drill::local::Port;
+    pub use hotspare_os::port::Port;
 }
 pub mod records;
 pub mod relay;

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
@@ -15,6 +14,7 @@ use hotspare_cluster_core::operation::TokenHash;
 use hotspare_cluster_core::report::{NodeReport, PromotionOutcome, PromotionResult, Replicas};
 use hotspare_cluster_core::tuning::Tuning;
 use hotspare_cluster_core::view::{PartitionView, View};
+use hotspare_os::port::Port;
 use hotspare_types::{Epoch, IncidentReport, NodeId, Offset, PartitionId, PromotionPhases, ReplicaReport, Role, Slot};
 use serde::{Deserialize, Serialize};
 
@@ -38,9 +38,8 @@ pub struct ClusterSpec {
 
 impl ClusterSpec {
     pub fn new(folder: &Path, slots: &[&str], partitions: u32) -> Self {
-        // Keep all listeners open until every port is chosen, so that the ports differ.
-        let held: Vec<_> = slots.iter().map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let addresses = held.iter().map(|l| l.local_addr().unwrap().to_string());
+        // The ports stay reserved until the process ends, because nodes restart on them.
+        let addresses = slots.iter().map(|_| Box::leak(Box::new(Port::reserve())).address());
         Self {
             cluster: "plant".into(),
             folder: folder.to_owned(),

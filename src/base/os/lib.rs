@@ -16,6 +16,7 @@
 //! - [`task`] has timers and blocking waits for futures that run outside of tokio.
 //! - [`atomic_file`] replaces a file: it writes a temporary file, syncs it, renames it, and syncs the folder.
 //! - [`private_files`] keeps other users away from what a process writes.
+//! - [`port`] reserves a port for a node that has yet to start.
 //! - [`log_sink`] writes standard error on its own thread, so a stalled reader only costs log lines.
 //! - [`failpoints`] names the points at which a test kills, freezes or disturbs the process.
 //! - [`sync`] has locks without poisoning. [`tls`] has the cryptography provider of the TLS connections.
@@ -28,6 +29,7 @@ compile_error!("hotspare needs Linux. On other systems, use a Linux virtual mach
 pub mod atomic_file;
 pub mod failpoints;
 pub mod log_sink;
+pub mod port;
 pub mod private_files;
 pub mod services;
 #[cfg(feature = "simulation")]

@@ -2,7 +2,6 @@
 
 pub mod from_file;
 mod node;
-mod port;
 mod prometheus;
 pub(crate) mod supervisor;
 
@@ -11,9 +10,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::{fs, io};
 
+use hotspare_os::port::Port;
 use hotspare_os::wall_clock_ms;
 pub use node::{LocalNode, tail_of};
-pub use port::Port;
 pub use prometheus::start_prometheus;
 pub(crate) use prometheus::start_with_shipped_rules;
 use tempfile::TempDir;

@@ -6,9 +6,9 @@ use std::sync::atomic::AtomicBool;
 use std::{fs, io};
 
 use hotspare_config::Config;
+use hotspare_os::port::Port;
 
 use super::node::{LocalNode, is_setting_variable};
-use super::port::Port;
 use super::prometheus::start_with_shipped_rules;
 use super::supervisor::{Tokens, supervise};
 

@@ -4,8 +4,9 @@ use std::path::Path;
 use std::process::Command;
 use std::{fs, io};
 
+use hotspare_os::port::Port;
+
 use super::node::LocalNode;
-use super::port::Port;
 
 const ALERT_RULES: &str = include_str!("../../../../deploy/prometheus/hotspare.yml");
 const SCRAPE_INTERVAL_S: u32 = 2;

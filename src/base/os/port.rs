@@ -1,4 +1,4 @@
-//! TCP ports for local nodes.
+//! Reserves TCP ports for local nodes.
 
 use std::io;
 use std::net::{TcpListener, UdpSocket};
@@ -24,14 +24,14 @@ impl Port {
     }
 
     /// Reserves this loopback port until the value is dropped, if it is free.
-    pub(crate) fn reserve_at(number: u16) -> Option<Self> {
+    pub fn reserve_at(number: u16) -> Option<Self> {
         let lock = UdpSocket::bind((LOOPBACK, number)).ok()?;
         TcpListener::bind((LOOPBACK, number)).ok()?;
         Some(Self { number, host: LOOPBACK.to_owned(), _lock: Some(lock) })
     }
 
     /// Reserves any free loopback port.
-    pub(crate) fn try_reserve() -> io::Result<Self> {
+    pub fn try_reserve() -> io::Result<Self> {
         let port = (0..1000).find_map(|_| Self::reserve_at(rand::random_range(PORTS)));
         port.ok_or_else(|| io::Error::other(format!("{LOOPBACK} has no free port in {PORTS:?}")))
     }
