@@ -165,7 +165,9 @@ fn each_reading_meets_the_table_of_its_time_under_kills_and_a_lagging_input() {
     });
     plant.tokens.ok(&plant.cluster, 0, &["resume"]);
     plant.check();
-    let recompute = ["recompute", "--allow-partial", "--since", "2020-01-01T00:00:00Z"];
+    // Otherwise a window could end between the two runs.
+    let until = hotspare_types::WallTime(hotspare_os::wall_clock_ms() / 10_000 * 10_000).to_string();
+    let recompute = ["recompute", "--allow-partial", "--since", "2020-01-01T00:00:00Z", "--until", &until];
     let rows = String::from_iter(plant.freezers.keys().map(|name| format!("{name};moved;0;false\n")));
     let moved = write(&plant.cluster, "moved.csv", &format!("Serial;Site;Limit;Maintenance\n{rows}"));
     let relabelled = plant.offline(&[&recompute[..], &["--devices", &moved]].concat());
