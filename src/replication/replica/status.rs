@@ -10,8 +10,8 @@ mod replica;
 mod waiting;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 pub use backlog::Backlog;
@@ -63,6 +63,7 @@ impl<M: StateMachine> Default for Statuses<M> {
             clock: Mutex::default(),
             broker_clock: Mutex::default(),
             format_level: Mutex::default(),
+            has_cut_input: OnceLock::new(),
             is_memory_tight: Mutex::default(),
             free_bytes: Mutex::default(),
             copied_bytes: Arc::default(),
@@ -80,6 +81,7 @@ struct Shared<M: StateMachine> {
     clock: Mutex<ClusterClock>,
     broker_clock: Mutex<BrokerClock>,
     format_level: Mutex<Option<u32>>,
+    has_cut_input: OnceLock<bool>,
     is_memory_tight: Mutex<bool>,
     free_bytes: Mutex<Option<u64>>,
     copied_bytes: Arc<AtomicU64>,
@@ -268,6 +270,11 @@ impl<M: StateMachine> Statuses<M> {
         for (partition, replica) in self.0.replicas.lock().iter() {
             *replica.topic_record_ms.lock() = of_topic(*partition);
         }
+    }
+
+    /// Whether the cluster has started on a cut input. That never changes, so only the node's first empty partition asks Kafka.
+    pub(crate) fn has_cut_input(&self) -> &OnceLock<bool> {
+        &self.0.has_cut_input
     }
 
     /// Passes each replica the time at which its input topic has grown, as long as that holds the silence of its devices.

@@ -42,6 +42,30 @@ fn reading_goes_on_behind_input_that_was_deleted_unread_and_the_history_says_wha
 }
 
 #[test]
+fn a_successor_says_what_the_restart_of_a_dead_active_has_skipped() {
+    let tokens = Tokens::new();
+    let mut cluster = tokens.plan(Broker::shared(), 1, 1).config("[replication]\nstandbys = 0").start();
+    let mut workload = Workload::new(88, 1);
+    cluster.broker.produce(&cluster.topic, &workload.chunk(100));
+    cluster.wait_clean();
+    cluster.nodes[0].kill9();
+    cluster.broker.produce(&cluster.topic, &workload.chunk(300));
+    cluster.broker.delete_records(&cluster.topic, 350);
+    cluster.nodes[0].start_with_env(&[("HOTSPARE_FAILPOINTS", "after_commit=kill@1")]);
+    let deadline = std::time::Instant::now() + WITHIN;
+    while cluster.nodes[0].is_running() {
+        assert!(std::time::Instant::now() < deadline, "the input is not restarted");
+        tokens.run(&cluster, "alice", &["restart-input", "--all", "--from", "start"]);
+    }
+    cluster.nodes[0].start();
+    cluster.wait_ready();
+    cluster.wait_until("the history names the loss", WITHIN, |cluster| {
+        let is_named = |event: &Value| event["note"].to_string().contains("250 input records from offset 100 on");
+        cluster.history().iter().any(is_named).then_some(())
+    });
+}
+
+#[test]
 fn verify_passes_after_both_spellings_of_restart_input_on_a_shorter_topic() {
     let tokens = Tokens::new();
     let mut cluster = tokens.plan(Broker::shared(), 1, 1).config("[replication]\nstandbys = 0").start();

@@ -35,6 +35,9 @@ pub struct Origin {
     /// The operation that last restarted the input, so that a successor can report it as done.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restarted_by: Option<OperationId>,
+    /// What that restart has skipped, until the first promotion after the operation's end.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub restart_note: String,
     /// The serialized settings that the commit was computed with; empty if unknown. With a `settings_record`, only checkpoints have them.
     #[serde(rename = "semantics", default, skip_serializing_if = "String::is_empty")]
     pub settings: String,
@@ -142,8 +145,8 @@ mod tests {
     #[test]
     fn the_stored_names_of_the_fields_stay() {
         let stored = concat!(
-            r#"{"cluster_id":"7f3c","node":"a","input_topic_id":"4d2a","begun_anew_at":1,"restarted_by":"op-2","semantics":"{}","#,
-            r#""settings_record":{"from":3,"number":4},"input_leader_epoch":5,"reseeded_at":6,"changelog_start":7,"#,
+            r#"{"cluster_id":"7f3c","node":"a","input_topic_id":"4d2a","begun_anew_at":1,"restarted_by":"op-2","#,
+            r#""restart_note":"lost","semantics":"{}","settings_record":{"from":3,"number":4},"input_leader_epoch":5,"reseeded_at":6,"changelog_start":7,"#,
             r#""receipts":{"output":{"topic_id":"9b","from":8,"records":9,"last_hash":10,"ahead_from":11},"dead_letters":null},"#,
             r#""format_level":8}"#
         );

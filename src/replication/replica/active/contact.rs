@@ -118,9 +118,9 @@ impl Contact {
         }
     }
 
-    pub(super) fn note_growth(&mut self, grown_ms: Option<i64>) {
+    pub(super) fn note_growth(&mut self, grown_at: Option<Instant>, now: BrokerTime) {
         if let Some((seen, _)) = &mut self.last {
-            seen.grown_ms = grown_ms;
+            seen.grown_ms = grown_at.map(|at| now.at(at));
         }
     }
 

@@ -287,8 +287,11 @@ impl<M: StateMachine> Tenure<M> {
         }
         if let Some((operation, restart)) = &promotion.restarted {
             origin.restarted_by = Some(*operation);
+            origin.restart_note = restart.describe(None);
             let lost = restart.record(&mut origin, replica.next_commit());
             replica.state_mut().count_lost(lost);
+        } else if self.directives.read(Directive::requested_restart).is_none() {
+            origin.restart_note.clear();
         }
         replica.tenure_origin = origin;
         let pace = self.context.scheduler.pacer().pace(&self.context.options, Situation::default(), now);
@@ -361,22 +364,7 @@ impl<M: StateMachine> Tenure<M> {
                 }
             };
             input.assign(self.partition, start)?;
-            let settings = Arc::clone(replica.settings());
-            let is_cut = first > Offset(0);
-            if self.retry_until_deadline(begin, || self.has_cut_input(&settings, is_cut)).await? {
-                let mut written_ms = None;
-                if is_cut {
-                    written_ms = Some(self.retry_until_deadline(begin, || self.write_time_ms(first..end)).await?);
-                }
-                if let Some(next) = replica.state().plan_cut_input(start, written_ms, hotspare_os::wall_clock_ms()) {
-                    if let Some(until) = next.partial_until() {
-                        tracing::warn!(partition = %self.partition, complete_after = %until,
-                            "kafka has deleted the start of the input; windows that start earlier are marked as partial");
-                    }
-                    replica.change_settings(next);
-                    fenced.promotion.has_cut_input = true;
-                }
-            }
+            fenced.promotion.has_cut_input = self.mark_cut_input(replica, first..end, start, begin).await?;
             return Ok(start);
         };
         if let Some((operation, position)) = self.directives.read(Directive::requested_restart)
@@ -416,7 +404,7 @@ impl<M: StateMachine> Tenure<M> {
     }
 
     /// Retries while Kafka is unavailable or denies access, until the promotion times out or is cancelled.
-    async fn retry_until_deadline<T, F: Future<Output = Result<T, LogError>>>(
+    pub(super) async fn retry_until_deadline<T, F: Future<Output = Result<T, LogError>>>(
         &self,
         begin: Instant,
         attempt: impl Fn() -> F,

@@ -118,7 +118,7 @@ impl<M: StateMachine> ActiveLoop<M> {
                     let now = Now::read();
                     let now_ms = clock.real_time_ms(now);
                     contact.received(now.instant, now_ms);
-                    contact.note_growth(status.topic_grown_at.lock().map(|at| now.showing(now_ms).at(at)));
+                    contact.note_growth(*status.topic_grown_at.lock(), now.showing(now_ms));
                     contact.note_blockage(status.log_end_evidence(), record.is_append_time, now.showing(now_ms));
                     if let Some(seen) = contact.observation(None) {
                         applier.replica.state_mut().observe_input(*next_input, seen);
@@ -189,7 +189,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.contact.polled(fetch, now.instant, now_ms);
         let blocked_since =
             self.contact.note_blockage(self.tenure.status.log_end_evidence(), false, now.showing(now_ms));
-        self.contact.note_growth(self.tenure.status.topic_grown_at.lock().map(|at| now.showing(now_ms).at(at)));
+        self.contact.note_growth(*self.tenure.status.topic_grown_at.lock(), now.showing(now_ms));
         let seen = self.contact.observation(*self.tenure.status.topic_record_ms.lock());
         let silence = seen.and_then(|seen| self.owned.replica.state_mut().observe_input(self.next_input, seen));
         let is_retired = self.owned.replica.settings().is_retired();

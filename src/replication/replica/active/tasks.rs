@@ -115,10 +115,10 @@ impl<M: StateMachine> ActiveLoop<M> {
 
     /// Only a promotion restarts the input.
     fn restart_result(&self, operation: OperationId) -> TaskResult {
-        if self.owned.replica.origin().is_some_and(|origin| origin.restarted_by == Some(operation)) {
-            Ok("the previous active has restarted the input".to_owned())
-        } else {
-            Err("the active can read its input, so no restart is needed".to_owned())
+        match self.owned.replica.origin().filter(|origin| origin.restarted_by == Some(operation)) {
+            Some(origin) if !origin.restart_note.is_empty() => Ok(origin.restart_note.clone()),
+            Some(_) => Ok("the previous active has restarted the input".to_owned()),
+            None => Err("the active can read its input, so no restart is needed".to_owned()),
         }
     }
 
