@@ -71,7 +71,10 @@ pub(crate) async fn run(cluster: Cluster, statuses: Statuses, settled: SettledPa
             is_settled &= versions.is_some();
             planner.begin_scan(versions);
             let plan = move || (planner.plan(held, wall_clock_ms(), Instant::now()), planner);
-            let Ok((moves, planner)) = tokio::task::spawn_blocking(plan).await else { continue };
+            let Ok((moves, planner)) = tokio::task::spawn_blocking(plan).await else {
+                is_settled = false;
+                continue;
+            };
             planners.insert(topic, planner);
             is_settled &= moves.is_empty();
             for moves in moves.chunks(MOVES_PER_OPERATION) {
