@@ -216,7 +216,11 @@ impl Run<'_> {
         input: &RangeReader<'_>,
         cluster: Option<&Cluster>,
     ) -> Result<(), RecomputeError> {
-        let store = Store::new(Arc::clone(self.config.settings()), input.partition);
+        let mut settings = Arc::clone(self.config.settings());
+        if let Some(recorded) = cluster.and_then(|cluster| cluster.settings.first()) {
+            settings = Arc::new(settings.with_cut_input_of(recorded));
+        }
+        let store = Store::new(settings, input.partition);
         let mut pass = Pass::new(store, self.options);
         pass.schedule.facts = cluster.map(|cluster| cluster.facts(self.config, input)).transpose()?.unwrap_or_default();
         if self.config.settings().has_column_labels() {

@@ -52,6 +52,12 @@ fn windows_that_may_lack_deleted_readings_say_so_and_raise_no_alarm() {
             it.nodes[0].status()?.to_string().contains("windows_partial").then_some(())
         });
         assert!(cluster.nodes.iter().any(|node| node.log_text().contains("complete_after")));
+        let mut recompute = Command::new(env!("CARGO_BIN_EXE_hotspare"));
+        recompute.args(["recompute", "--allow-partial", "--since", "2020-01-01T00:00:00Z", "--config"]);
+        let again = String::from_utf8(recompute.arg(&cluster.nodes[0].config).output().unwrap().stdout).unwrap();
+        for output in cluster.broker.read_committed(&cluster.output_topic()) {
+            assert!(again.contains(&output.text()), "{}\n{again}", output.text());
+        }
 
         cluster.broker.add_partitions(&cluster.topic, 3);
         cluster.broker.produce(&cluster.topic, &three_hours(2, "later", yesterday_ms()));

@@ -16,6 +16,12 @@ impl Settings {
         self.cut_input
     }
 
+    /// These settings of a file, for outputs that are marked like those of a partition with the settings `recorded`.
+    #[must_use]
+    pub fn with_cut_input_of(&self, recorded: &Self) -> Self {
+        Self { cut_input: recorded.cut_input, ..self.clone() }
+    }
+
     /// Whether a window may lack readings, or `None` if outputs have no such field.
     #[inline]
     pub(crate) fn is_partial(&self, window: &WindowSettings, start_ms: i64) -> Option<bool> {
