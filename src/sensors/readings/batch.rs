@@ -3,6 +3,8 @@
 //! A logger may list its newest reading first, and nothing shows that before the record's end. A candidate borrows from the
 //! decoder, so the candidates of a record with several times are copied first. Records with one time bypass all this.
 
+mod repeated_hour;
+
 use std::cell::Cell;
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -51,16 +53,21 @@ impl Batch {
         })
     }
 
+    /// Visits the places of each series, in the order of the record.
+    fn for_each_series(&self, visit: impl FnMut(&[usize])) {
+        let entries = self.copies.entries();
+        let series_of = |index: &usize| self.copies.series_of(&entries[*index]);
+        let mut places = Vec::from_iter((0..entries.len()).filter(|index| entries[*index].content != Content::Nothing));
+        places.sort_by_key(series_of);
+        places.chunk_by(|one, other| series_of(one) == series_of(other)).for_each(visit);
+    }
+
     /// For each place in the record, the index of the entry that takes it. A series keeps the places that it has.
     fn order(&self, trusted_until_ms: i64) -> Vec<usize> {
         let entries = self.copies.entries();
-        let series_of = |index: &usize| self.copies.series_of(&entries[*index]);
         let mut order = Vec::from_iter(0..entries.len());
-        let mut places = order.clone();
-        places.retain(|index| entries[*index].content != Content::Nothing);
-        places.sort_by_key(series_of);
         let mut by_time = Vec::new();
-        for places in places.chunk_by(|one, other| series_of(one) == series_of(other)) {
+        self.for_each_series(|places| {
             let mut next_ms = i64::MAX;
             for &index in places.iter().rev() {
                 let entry = &entries[index];
@@ -74,16 +81,16 @@ impl Batch {
             for (place, (_, index)) in places.iter().zip(by_time.drain(..)) {
                 order[*place] = index;
             }
-        }
+        });
         order
     }
 
     /// Visits the candidates in order, and empties the batch.
     #[inline(never)]
-    fn drain(&mut self, trusted_until_ms: i64, visit: &mut impl FnMut(Candidate<'_>)) {
+    fn drain(&mut self, trusted_until_ms: i64, visit: &mut impl FnMut(&Candidate<'_>)) {
         let order = if self.may_be_unordered() { self.order(trusted_until_ms) } else { Vec::new() };
         for place in 0..self.copies.entries().len() {
-            visit(self.copies.candidate(order.get(place).copied().unwrap_or(place)));
+            visit(&self.copies.candidate(order.get(place).copied().unwrap_or(place)));
         }
         self.copies.clear();
     }
@@ -106,7 +113,7 @@ impl Reader {
         (earlier, input): (&[(i64, Input)], &Input),
         record: &InputRecord<'_>,
         order: Option<TimeOrder>,
-        mut visit: impl FnMut(Candidate<'_>),
+        mut visit: impl FnMut(&Candidate<'_>),
     ) {
         // A panic drops the batch, so the next record finds none of this one's candidates.
         let mut batch = self.batch.take().unwrap_or_else(|| Box::new(Batch::new()));
@@ -121,15 +128,36 @@ impl Reader {
                     batch.copies.keep_texts(texts(&candidate, input, record.value));
                 }
             }
-            _ => visit(candidate),
+            _ => visit(&candidate),
         };
         match earlier {
             [] => self.read_noting(input, record, &has_several_times, take),
             earlier => self.remap(earlier, input, record, &has_several_times, &mut take),
         }
-        if let Some(order) = order.filter(|_| has_several_times.get()) {
+        if let Some(order) = order
+            && has_several_times.get()
+        {
+            if repeated_hour::is_recent(&input.settings, record.timestamp_ms) {
+                self.read_repeated_hour((earlier, input), record, &mut batch);
+            }
             batch.drain(order.trusted_until_ms, &mut visit);
         }
         self.batch = Some(batch);
+    }
+
+    /// Reads the record again without its timestamp, which gives each local time its earlier meaning.
+    #[cold]
+    fn read_repeated_hour(
+        &mut self,
+        (mappings, input): (&[(i64, Input)], &Input),
+        record: &InputRecord<'_>,
+        batch: &mut Batch,
+    ) {
+        let mut earlier = Copies::default();
+        let visit: &mut dyn FnMut(Candidate<'_>) = &mut |candidate| earlier.push(&candidate);
+        self.read_remapped(mappings, input, &InputRecord { timestamp_ms: -1, ..record.clone() }, visit);
+        if earlier.entries().len() == batch.copies.entries().len() {
+            batch.find_first_pass(&earlier);
+        }
     }
 }

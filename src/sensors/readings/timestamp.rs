@@ -79,7 +79,8 @@ fn from_decimal(text: &str, unit: TimeUnit) -> Result<i64, TimeError> {
 /// Fast path for timestamps that are plain integers.
 #[inline]
 fn parse_short_integer(text: &str) -> Option<i64> {
-    if text.is_empty() || text.len() > 18 {
+    // Nanoseconds have 19 digits, and fit unless they begin with 9.
+    if !matches!(text.len(), 1..=18) && (text.len() != 19 || text.starts_with('9')) {
         return None;
     }
     let (start, rest) = match text.as_bytes().split_first_chunk() {
@@ -366,6 +367,8 @@ mod tests {
         assert_eq!(from_number(&TIME_MIN_MS.to_string(), TimeUnit::Ms), Ok(TIME_MIN_MS));
         assert_eq!(from_number(&(TIME_MIN_MS - 1).to_string(), TimeUnit::Ms), Err(TimeError::BadTime));
         assert_eq!(from_number("999999999999999999", TimeUnit::S), Err(TimeError::BadTime));
+        assert_eq!(from_number("8999999999999999999", TimeUnit::Ns), Ok(8_999_999_999_999));
+        assert_eq!(from_number("9999999999999999999", TimeUnit::Ns), Ok(9_999_999_999_999));
         assert_eq!(from_iso("0001-01-01T00:00Z", None), Ok(TIME_MIN_MS));
         assert_eq!(from_iso("9998-12-31T23:59:59.9999Z", None), Ok(TIME_MAX_MS));
     }

@@ -31,7 +31,8 @@
 //! watermark. Its `last_ms` therefore equals the watermark. `closed_end` is redundant too: a window closes when the
 //! watermark reaches its end plus grace, and the watermark never falls. This argument fails for sessions, `idle_close`,
 //! `retention`, deduplication, panes and time-ordered aggregates, so only these write series entries. So does a single series
-//! once it has had a reading that is ahead.
+//! once it has had a reading that is ahead. From rules version 7 on, an entry that serves only `idle_close` leaves out a watermark
+//! that its newest window shows. So with producers' timestamps, most readings change no series entry.
 
 mod auxiliary;
 mod counters;

@@ -134,7 +134,8 @@ impl Settings {
         self.settings_hash
     }
 
-    /// Whether the configured values are equivalent. [`Self::settings_hash`] does not show a written `alarm_retention = "30d"`.
+    /// Whether the configured values are equivalent. [`Self::settings_hash`] shows a written `alarm_retention = "30d"` only
+    /// with several topics.
     #[must_use]
     pub fn has_same_values(&self, other: &Self) -> bool {
         self.settings_hash == other.settings_hash

@@ -75,7 +75,7 @@ fn every_case_gives_the_bytes_of_the_page() {
         assert_eq!(tried(&case.config, &records), wanted.concat(), "{name}");
         checked += 1;
     }
-    assert_eq!(checked, 112);
+    assert_eq!(checked, 113);
 }
 
 /// A configuration of `tests/reference/refused.json`.

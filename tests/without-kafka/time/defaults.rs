@@ -108,12 +108,74 @@ fn a_first_reading_from_a_fast_clock_does_not_delay_idle_close() {
 #[test]
 fn a_reading_from_a_lost_clock_keeps_its_place_in_a_batch() {
     let settings = "records = ''\ntime.on_implausible = 'record_time'\n[[alarm]]\nname = 'wet'\nraise = 'value == 1'";
-    let mut partition = Partition::new(settings, RULES_VERSION);
-    partition.now_ms = ms(30);
-    let batch =
-        [(0, 0), (ms(29), 1)].map(|(ts, value)| serde_json::json!({"device_id": "a", "ts": ts, "value": value}));
-    partition.read(ms(30), &serde_json::json!(batch).to_string());
-    assert!(partition.events.iter().all(|event| event["state"] == "raised"), "{:?}", partition.events);
+    // If the lost time counted as the newest, the last batch would raise an alarm and clear it.
+    for (readings, events) in [([(ms(29), 0), (0, 1)], 1), ([(0, 1), (ms(29), 0)], 1), ([(0, 0), (ms(29), 1)], 0)] {
+        let mut partition = Partition::new(settings, RULES_VERSION);
+        partition.now_ms = ms(30);
+        let batch = readings.iter().map(|(ts, value)| serde_json::json!({"device_id": "a", "ts": ts, "value": value}));
+        partition.read(ms(30), &serde_json::Value::from_iter(batch).to_string());
+        assert_eq!(partition.event_count("wet", "a"), events, "{readings:?}");
+    }
+}
+
+#[test]
+fn a_batch_with_both_passes_of_a_repeated_hour_keeps_them_apart() {
+    const SETTINGS: &str = "records = ''\ntime.zone = 'Europe/Berlin'\n[output.increase]\nrestarts_on_fall = ['value']\n\
+        [[alarm]]\nname = 'first'\nraise = 'value >= 112 && value < 124'";
+    let begin: jiff::Zoned = "2031-10-26T01:00[Europe/Berlin]".parse().unwrap();
+    // The upload comes within the second pass, or long after it.
+    for (count, is_reversed) in [(30, false), (30, true), (72, false), (72, true)] {
+        let time = |number: i64| &begin + jiff::SignedDuration::from_mins(5 * number);
+        let reading = |number| serde_json::json!({"device_id": "a", "ts": time(number).datetime().to_string(), "value": 100 + number});
+        let mut batch = Vec::from_iter((0..count).map(reading));
+        if is_reversed {
+            batch.reverse();
+        }
+        let mut partition = Partition::new(SETTINGS, RULES_VERSION);
+        partition.now_ms = time(count).timestamp().as_millisecond();
+        partition.read(partition.now_ms, &serde_json::json!(batch).to_string());
+        assert_eq!(partition.counts("a")[..2], [12, 12]);
+        assert_eq!(partition.outputs[1]["increase"], 12);
+        assert_eq!(partition.event_count("first", "a"), 2);
+    }
+}
+
+#[test]
+fn a_swap_or_a_tie_in_a_repeated_hour_moves_no_reading() {
+    let begin: jiff::Zoned = "2031-10-26T02:00+01:00[Europe/Berlin]".parse().unwrap();
+    for minutes in [[30, 32, 31, 33], [30, 31, 31, 32], [33, 31, 31, 30]] {
+        let mut partition = Partition::new("records = ''\ntime.zone = 'Europe/Berlin'", RULES_VERSION);
+        for minutes in [&minutes[..], &[70]] {
+            let time = |minute: &i64| &begin + jiff::SignedDuration::from_mins(*minute);
+            let reading =
+                |minute| serde_json::json!({"device_id": "a", "ts": time(minute).datetime().to_string(), "value": 1});
+            partition.now_ms = time(minutes.iter().max().unwrap()).timestamp().as_millisecond();
+            partition.read(partition.now_ms, &serde_json::Value::from_iter(minutes.iter().map(reading)).to_string());
+        }
+        assert_eq!(partition.counts("a"), [4], "{minutes:?}");
+    }
+}
+
+#[test]
+fn the_default_idle_close_adds_no_changelog_record_to_a_reading() {
+    let mut partition = Partition::new("", RULES_VERSION);
+    partition.now_ms = ms(10);
+    for second in [50, 40, 30, 20] {
+        partition.send("a", ms(10) - 1000 * second, 1.0);
+    }
+    assert_eq!(partition.committed_entries, 1);
+}
+
+#[test]
+fn a_watermark_that_a_window_shows_survives_a_failover() {
+    let mut partition = Partition::new("", RULES_VERSION);
+    partition.now_ms = ms(70);
+    for minute in [50, 60, 62, 66] {
+        assert!(partition.send("a", ms(minute), 1.0));
+        partition.fail_over();
+    }
+    assert!(!partition.send("a", ms(59), 1.0));
+    assert_eq!(partition.counts("a"), [1]);
 }
 
 #[test]

@@ -29,6 +29,8 @@ pub struct Partition {
     pub silence: Option<InputSilence>,
     pub outputs: Vec<Value>,
     pub events: Vec<Value>,
+    /// The changelog records of the last commit.
+    pub committed_entries: usize,
     records: Vec<Value>,
 }
 
@@ -69,12 +71,14 @@ impl Partition {
             outputs: Vec::new(),
             events: Vec::new(),
             records: Vec::new(),
+            committed_entries: 0,
         }
     }
 
     fn commit(&mut self) {
         let batch = self.active.seal(Epoch(1), self.next);
         batch.entries().for_each(|entry| drop(self.standby.restore(entry.key, entry.value).unwrap()));
+        self.committed_entries = batch.entries().count();
         self.standby.restore(Progress::key(), Some(&batch.progress.encode())).unwrap();
         assert_eq!(self.standby.digest(), batch.progress.digest);
         self.outputs.extend(batch.outputs().map(|output| serde_json::from_slice::<Value>(output.value).unwrap()));

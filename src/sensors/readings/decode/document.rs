@@ -364,12 +364,19 @@ impl<'d> Document<'d> {
     }
 
     /// Finds an object member. If a key repeats, the last member wins.
+    #[inline(always)]
     fn member(&self, object: usize, name: &str) -> Option<usize> {
         let end = self.nodes.get(object)?.next as usize;
         let (mut at, mut found) = (object + 1, None);
         while let Some([node, value, ..]) = self.nodes.get(at..end) {
-            let written = self.written(at, node);
-            if if node.kind == Kind::EscapedName { unescape(written) == name } else { written == name } {
+            let is_match = match node.kind {
+                Kind::EscapedName => self.is_escaped_name(at, node, name),
+                _ => {
+                    node.range().len() == name.len()
+                        && self.text_of(at, node).as_bytes().get(node.range()) == Some(name.as_bytes())
+                }
+            };
+            if is_match {
                 found = Some(at + 1);
             }
             at = value.next as usize;
@@ -377,14 +384,24 @@ impl<'d> Document<'d> {
         found
     }
 
+    #[cold]
+    fn is_escaped_name(&self, at: usize, node: &Node, name: &str) -> bool {
+        unescape(self.written(at, node)) == name
+    }
+
     #[inline(always)]
     fn written(&self, at: usize, node: &Node) -> &'d str {
-        let text = match node.kind {
+        self.text_of(at, node).get(node.range()).unwrap_or("")
+    }
+
+    /// The text into which the range of a node points.
+    #[inline(always)]
+    fn text_of(&self, at: usize, node: &Node) -> &'d str {
+        match node.kind {
             _ if at >= self.decoded_at => self.decoded,
             Kind::Name | Kind::EscapedName | Kind::EscapedText | Kind::Symbol => self.names,
             _ => self.text,
-        };
-        text.get(node.range()).unwrap_or("")
+        }
     }
 }
 

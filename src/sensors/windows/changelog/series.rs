@@ -61,6 +61,9 @@ impl SeriesMetadata {
         others: Vec::new(),
     };
 
+    /// Stands in an entry for the time of the last reading in the newest window of the first `[[window]]` table.
+    pub(crate) const DERIVED_WATERMARK_MS: i64 = i64::MAX;
+
     /// The series' own time when it was last active.
     #[inline]
     pub(crate) fn own_time_ms(&self) -> i64 {
@@ -116,8 +119,11 @@ pub(super) fn write_series_key(out: &mut Vec<u8>, key: SeriesKey<'_>) {
 /// window.
 ///
 /// Both versions end with `silence_ms` and `leap_ms`. Without a leap, that is left out, and so is a silence of 0.
-pub(crate) fn write_series_value(out: &mut Vec<u8>, metadata: &SeriesMetadata) {
-    write_times(out, metadata);
+///
+/// If `is_watermark_derived`, the watermark is written as [`SeriesMetadata::DERIVED_WATERMARK_MS`].
+pub(crate) fn write_series_value(out: &mut Vec<u8>, metadata: &SeriesMetadata, is_watermark_derived: bool) {
+    let watermark_ms = if is_watermark_derived { SeriesMetadata::DERIVED_WATERMARK_MS } else { metadata.watermark_ms };
+    write_times(out, metadata, watermark_ms);
     let has_leap = metadata.leap_ms > i64::MIN;
     if metadata.silence_ms > 0 || has_leap {
         write_varint(out, metadata.silence_ms);
@@ -127,16 +133,16 @@ pub(crate) fn write_series_value(out: &mut Vec<u8>, metadata: &SeriesMetadata) {
     }
 }
 
-fn write_times(out: &mut Vec<u8>, metadata: &SeriesMetadata) {
+fn write_times(out: &mut Vec<u8>, metadata: &SeriesMetadata, watermark_ms: i64) {
     let times = |out: &mut Vec<u8>, times_ms: &[i64]| {
         times_ms.iter().for_each(|time_ms| out.extend_from_slice(&time_ms.to_be_bytes()));
     };
     if metadata.others.is_empty() && metadata.first.last.is_none() {
         out.push(VERSION);
-        return times(out, &[metadata.watermark_ms, metadata.first.closed_end_ms, metadata.active_ms]);
+        return times(out, &[watermark_ms, metadata.first.closed_end_ms, metadata.active_ms]);
     }
     out.push(EXTENDED_VERSION);
-    times(out, &[metadata.watermark_ms, metadata.active_ms]);
+    times(out, &[watermark_ms, metadata.active_ms]);
     write_varint(out, 1 + metadata.others.len() as u64);
     for closed in std::iter::once(&metadata.first).chain(&metadata.others) {
         times(out, &[closed.closed_end_ms]);
@@ -271,7 +277,7 @@ mod tests {
     fn the_bytes_of_version_1_stay() {
         assert_eq!(hex(&written(|out| write_series_key(out, KEY))), "0203c3a9310474656d70");
         let value = ["01", "0000018cc251f400", "8000000000000000", "ffffffffffffffff"].concat();
-        assert_eq!(hex(&written(|out| write_series_value(out, &metadata()))), value);
+        assert_eq!(hex(&written(|out| write_series_value(out, &metadata(), false))), value);
         assert_eq!(hex(&log_time_value(258)), "010000000000000102");
         let identity = ["04", "03c3a931", "0474656d70", &"07".repeat(16)].concat();
         assert_eq!(hex(&written(|out| write_identity_key(out, KEY, &IDENTITY))), identity);
@@ -289,7 +295,7 @@ mod tests {
             [4, i64::MIN, 7, i64::MIN]
         );
         assert_eq!((metadata.closed(0).last, metadata.closed_end_ms()), (Some(Point { time_ms: 2, value: 1.5 }), 7));
-        let value = written(|out| write_series_value(out, &metadata));
+        let value = written(|out| write_series_value(out, &metadata, false));
         let wanted = [
             "02",
             "0000018cc251f400",
@@ -312,7 +318,7 @@ mod tests {
     fn records_round_trip() {
         let key = written(|out| write_series_key(out, KEY));
         assert_eq!(EntryKey::decode(&key), Some(EntryKey::Series(KEY)));
-        assert_eq!(decode_series(&key, &written(|out| write_series_value(out, &metadata()))), Ok(metadata()));
+        assert_eq!(decode_series(&key, &written(|out| write_series_value(out, &metadata(), false))), Ok(metadata()));
         let key = written(|out| write_identity_key(out, KEY, &IDENTITY));
         assert_eq!(EntryKey::decode(&key), Some(EntryKey::Identity(KEY, IDENTITY)));
         assert_eq!(EntryKey::decode(&key[..key.len() - 1]), None);
@@ -321,10 +327,10 @@ mod tests {
         assert!(decode_log_time(&key, &[1, 0]).is_err());
         assert!(decode_series(&key, &[1; 27]).is_err());
         let silent = SeriesMetadata { silence_ms: 300, ..metadata() };
-        let value = written(|out| write_series_value(out, &silent));
+        let value = written(|out| write_series_value(out, &silent, false));
         assert_eq!((hex(&value[25..]).as_str(), decode_series(&[2], &value)), ("ac02", Ok(silent)));
         let leaping = SeriesMetadata { leap_ms: 7, ..metadata() };
-        let value = written(|out| write_series_value(out, &leaping));
+        let value = written(|out| write_series_value(out, &leaping, false));
         assert_eq!((hex(&value[25..]).as_str(), decode_series(&[2], &value)), ("000000000000000007", Ok(leaping)));
         assert!(decode_series(&[2], &value[..26]).is_err());
     }

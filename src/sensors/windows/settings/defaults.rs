@@ -82,6 +82,7 @@ impl Settings {
         self.with_windows(self.written_windows.as_stored())
     }
 
+    /// If these windows do not fit the other settings, the file keeps its defaults, and so differs from its cluster.
     fn with_windows(self: &Arc<Self>, window: WindowsSection) -> Arc<Self> {
         if window == self.written_windows {
             return Arc::clone(self);

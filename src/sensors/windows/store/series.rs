@@ -370,10 +370,10 @@ impl Series {
 
     /// Encodes the changes of the open batch, and appends them to `staged` in order.
     #[inline]
-    pub(crate) fn stage(&self, StagedSeries { bytes, changes, ends }: &mut StagedSeries) {
+    pub(crate) fn stage(&self, StagedSeries { bytes, changes, ends }: &mut StagedSeries, derives_watermarks: bool) {
         let (first, from) = (changes.len(), bytes.len());
         if self.has_entry {
-            write_series_value(bytes, &self.metadata);
+            write_series_value(bytes, &self.metadata, derives_watermarks && self.shows_watermark());
         }
         if self.stored.metadata() != self.has_entry.then(|| &bytes[from..]) {
             changes.push(StagedChange { id: None, value: from..bytes.len() });

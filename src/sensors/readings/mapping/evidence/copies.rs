@@ -184,6 +184,10 @@ impl Copies {
         self.texts.push(texts);
     }
 
+    pub(crate) fn set_time(&mut self, index: usize, time_ms: i64) {
+        self.entries[index].time_ms = time_ms;
+    }
+
     pub(crate) fn series_of(&self, entry: &Entry) -> (&[u8], usize) {
         (&self.names.as_bytes()[entry.names.clone()], entry.metric_at)
     }

@@ -56,7 +56,7 @@ impl Engine {
         let start_ms = time_ms - (time_ms - offset_ms).rem_euclid(size_ms);
         if watermark_ms >= series.due_ms
             || series.has_entry != has_entries
-            || (has_entries && start_ms < series.metadata.closed_end_ms())
+            || (has_entries && series.has_closed_early(0, window))
             || time_ms > self.time.plausible_until_ms()
             || start_ms <= window.since_ms.max(reading.since_ms)
             || !series.add_to_existing((Lane::windows(0), start_ms), reading, &mut self.open)
@@ -67,8 +67,13 @@ impl Engine {
         self.newest_ms = self.newest_ms.max(time_ms);
         if has_entries {
             series.mark_entry_dirty(&mut self.open);
-            self.end_silence(id, settings);
-            self.schedule(settings, id);
+            series.metadata.active_ms = self.time.arrival_ms();
+            series.metadata.silence_ms = 0;
+            // The timer usually fires long before this series could be idle.
+            let idle_ms = window.idle_close_ms.map(|ms| series.metadata.active_ms.saturating_add(ms));
+            if reached_ms < time_ms || !idle_ms.is_some_and(|ms| self.series.timers().fires_by(ms, id)) {
+                self.schedule(settings, id);
+            }
         }
         true
     }

@@ -44,7 +44,7 @@ impl Engine {
         });
         let mut dead_letter = None;
         let mut index = 0;
-        let visit = |candidate: Candidate<'_>| {
+        let visit = |candidate: &Candidate<'_>| {
             if self.is_mid_record() {
                 return;
             }
@@ -56,24 +56,18 @@ impl Engine {
                 }
                 None => {
                     let outcome = if settings.has_column_labels() {
-                        self.apply_with_row(settings, &candidate)
+                        self.apply_with_row(settings, candidate)
                     } else {
-                        self.apply_candidate(settings, &candidate)
+                        self.apply_candidate(settings, candidate)
                     };
-                    watch(AppliedCandidate {
-                        settings,
-                        engine: self,
-                        candidate: &candidate,
-                        value: record.value,
-                        outcome,
-                    });
+                    watch(AppliedCandidate { settings, engine: self, candidate, value: record.value, outcome });
                     self.alarms.clear_notes();
                     outcome
                 }
             };
             index += 1;
             if settings.alarms().has_latest_rule() {
-                self.alarm_runner(settings).note_candidate(&candidate, outcome);
+                self.alarm_runner(settings).note_candidate(candidate, outcome);
             }
             if settings.is_dead_letter(outcome) {
                 let letter = dead_letter.get_or_insert_with(DeadLetterBuilder::default);
@@ -101,7 +95,7 @@ impl Engine {
     fn fire_before(&mut self, settings: &Settings, reader: &mut Reader, record: &InputRecord<'_>, steps_max: u64) {
         let mut needs = Dependencies::new(usize::try_from(steps_max).unwrap_or(usize::MAX));
         // As a trait object, so that the decoders are not compiled once more.
-        let visit: &mut dyn FnMut(Candidate<'_>) = &mut |candidate| self.fire_own(settings, &candidate, &mut needs);
+        let visit: &mut dyn FnMut(&Candidate<'_>) = &mut |candidate| self.fire_own(settings, candidate, &mut needs);
         read(settings, reader, record, None, visit);
         if !self.fire_shared(settings, needs) {
             self.unfinished.replace(Some(UnfinishedRecord::default()));
@@ -222,7 +216,7 @@ fn read(
     reader: &mut Reader,
     record: &InputRecord<'_>,
     order: Option<TimeOrder>,
-    visit: impl FnMut(Candidate<'_>),
+    visit: impl FnMut(&Candidate<'_>),
 ) {
     reader.read_in_order((settings.earlier_mappings(), settings.input()), record, order, visit);
 }

@@ -5,8 +5,8 @@ use hotspare_readings::Identity;
 
 use super::{Engine, Totals};
 use crate::changelog::{
-    ChangelogError, EntryKey, NoteKey, Progress, SeriesKey, UnfinishedRecord, decode_log_time, decode_series,
-    decode_subject, log_time_value, strip_version,
+    ChangelogError, EntryKey, NoteKey, Progress, SeriesKey, SeriesMetadata, UnfinishedRecord, decode_log_time,
+    decode_series, decode_subject, log_time_value, strip_version,
 };
 use crate::settings::Settings;
 use crate::store::RestoreOutcome;
@@ -51,7 +51,8 @@ impl Engine {
             // Never skipped: a reset writes series entries before the progress record that turns them on.
             EntryKey::Series(series) => {
                 let metadata = value.map(|value| decode_series(key, value)).transpose()?;
-                self.observe_event_time(metadata.as_ref().map(|metadata| metadata.watermark_ms));
+                let watermark_ms = metadata.map(|metadata| metadata.watermark_ms);
+                self.observe_event_time(watermark_ms.filter(|ms| *ms != SeriesMetadata::DERIVED_WATERMARK_MS));
                 self.buffer_entry(series, None, key, value);
             }
             EntryKey::Window(_) | EntryKey::Auxiliary(..) => {

@@ -2,7 +2,7 @@
 
 use super::Series;
 use super::definition::Definition;
-use crate::settings::{Emit, Settings};
+use crate::settings::{Emit, Settings, WindowSettings};
 
 /// How long `idle_close` waits after the end of a window for a meter reading that was taken exactly then, even without a grace.
 const EDGE_WAIT_MS: i64 = 60_000;
@@ -76,9 +76,13 @@ impl Series {
 
     /// Whether a window is closed although the watermark has not passed its grace.
     pub(crate) fn has_closed_by_silence(&self, settings: &Settings) -> bool {
-        Definition::all(settings).filter(|it| it.window.idle_close_ms.is_some()).any(|definition| {
-            let end_ms = self.metadata.closed(definition.index).closed_end_ms;
-            end_ms.saturating_add(definition.window.grace_of(end_ms.saturating_sub(1))) > self.metadata.watermark_ms
-        })
+        Definition::all(settings)
+            .any(|it| it.window.idle_close_ms.is_some() && self.has_closed_early(it.index, it.window))
+    }
+
+    #[inline(always)]
+    pub(crate) fn has_closed_early(&self, definition: u8, window: &WindowSettings) -> bool {
+        let end_ms = self.metadata.closed(definition).closed_end_ms;
+        end_ms.saturating_add(window.grace_of(end_ms.saturating_sub(1))) > self.metadata.watermark_ms
     }
 }

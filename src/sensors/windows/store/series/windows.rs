@@ -4,24 +4,25 @@ use std::borrow::Cow;
 
 use hotspare_types::PartitionId;
 
-use super::Series;
 use super::definition::{Definition, lane};
 use super::value::Value;
+use super::{Peeked, Series};
 use crate::aggregates::{Bounds, Point};
-use crate::changelog::{Bookmark, SeriesKey, last_ms_of};
+use crate::changelog::{Bookmark, SeriesKey, SeriesMetadata, last_ms_of};
 use crate::settings::{Settings, WindowSettings};
 use crate::store::ids::{EntryId, Lane};
 use crate::store::open_batch::OpenBatch;
-use crate::window::{Accumulator, Content, WindowView};
+use crate::window::{Accumulator, Content, Shape, WindowView};
 use hotspare_readings::Reading;
 
 impl Series {
     /// Computes what a freshly loaded series does not store. Without stored metadata, it counts as idle since `since_ms`.
     pub(crate) fn derive(&mut self, since_ms: i64, windows: &[WindowSettings]) {
-        if self.has_entry {
+        if self.has_entry && self.metadata.watermark_ms != SeriesMetadata::DERIVED_WATERMARK_MS {
             self.due_ms = i64::MIN;
             return;
         }
+        self.metadata.watermark_ms = i64::MIN;
         for (definition, window) in (0u8..).zip(windows) {
             let lane = Lane::windows(definition);
             let Some(((_, start_ms), first)) = self.stored.first_from((lane, i64::MIN)).filter(|(id, _)| id.0 == lane)
@@ -34,11 +35,29 @@ impl Series {
             } else {
                 self.last(lane).and_then(|ms| last_ms_of(self.stored.get((lane, ms))?, ms))
             };
-            if let Some(last_ms) = last_ms {
-                self.metadata.watermark_ms = self.metadata.watermark_ms.max(last_ms);
-                self.metadata.active_ms = since_ms;
+            let Some(last_ms) = last_ms else { continue };
+            self.metadata.watermark_ms = self.metadata.watermark_ms.max(last_ms);
+            if self.has_entry {
+                break;
             }
+            self.metadata.active_ms = since_ms;
         }
+        // With panes or `fill`, windows that have no entry close too.
+        if self.has_entry && !matches!(windows, [WindowSettings { shape: Shape::Tumbling { .. }, fill_ms: None, .. }]) {
+            self.due_ms = i64::MIN;
+        }
+    }
+
+    /// Whether the watermark is the time of the last reading in the newest window of the first definition.
+    #[inline]
+    pub(super) fn shows_watermark(&self) -> bool {
+        let lane = Lane::windows(0);
+        let last_ms = self.last(lane).and_then(|start_ms| match self.peek((lane, start_ms))? {
+            Peeked::Decoded(Value::Window(accumulator)) => Some(accumulator.basic.last_ms),
+            Peeked::Decoded(_) => None,
+            Peeked::Encoded(value) => last_ms_of(value, start_ms),
+        });
+        last_ms == Some(self.metadata.watermark_ms)
     }
 
     /// The aggregates of an open window.

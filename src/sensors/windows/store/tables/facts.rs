@@ -17,7 +17,7 @@ const RECONNECT_MAX_MS: i64 = 60_000;
 /// The limit for each of log-time, arrival and hold facts. At one a second, a daily `verify` still finds them all.
 pub(crate) const FACTS_MAX: usize = 100_000;
 
-/// The value of each [`Fact`]. The kinds are kept apart, because every record looks up the last of each.
+/// The value of each [`Fact`].
 #[derive(Debug, Default)]
 pub(crate) struct Facts {
     log_times: BTreeMap<Offset, i64>,
@@ -30,6 +30,16 @@ pub(crate) struct Facts {
     /// The committed values of the facts that the open batch has changed.
     committed: BTreeMap<Fact, Option<i64>>,
     outage_version: u64,
+    latest: Latest,
+}
+
+/// What every record looks up.
+#[derive(Debug, Default)]
+struct Latest {
+    arrival: Option<Timestamps>,
+    held_ms: Option<i64>,
+    /// Of log-time and arrival facts.
+    offset: Option<Offset>,
 }
 
 fn replace<K: Ord>(map: &mut BTreeMap<K, i64>, key: K, value: Option<i64>) -> Option<i64> {
@@ -91,7 +101,7 @@ impl Facts {
 
     /// Sets or removes a fact, and returns its old value.
     fn replace(&mut self, fact: Fact, value: Option<i64>) -> Option<i64> {
-        match fact {
+        let old = match fact {
             Fact::LogTime(offset) => replace(&mut self.log_times, offset, value),
             Fact::Arrival(offset) => replace(&mut self.arrivals, offset, value),
             Fact::Hold(from_ms, offset) => replace(&mut self.holds, (from_ms, offset), value),
@@ -101,7 +111,17 @@ impl Facts {
             Fact::Release(release) => replace(&mut self.releases, release, value),
             Fact::TableSwitch(switch) => replace(&mut self.switches, switch, value),
             single => std::mem::replace(&mut self.single[single.index()], value),
-        }
+        };
+        self.latest = Latest {
+            arrival: self.arrivals.values().next_back().map(|value| Timestamps::from_value(*value)),
+            held_ms: self.holds.values().next_back().copied(),
+            offset: [&self.log_times, &self.arrivals]
+                .iter()
+                .filter_map(|facts| facts.keys().next_back())
+                .max()
+                .copied(),
+        };
+        old
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Fact, i64)> {
@@ -146,7 +166,7 @@ impl Facts {
     /// No deadline of silence passes that is later than this.
     #[inline]
     pub(crate) fn held_ms(&self) -> i64 {
-        self.holds.last_key_value().map_or(Fact::NO_HOLD, |(_, held_ms)| *held_ms)
+        self.latest.held_ms.unwrap_or(Fact::NO_HOLD)
     }
 
     /// The log time at which a wait for silence ends.
@@ -186,15 +206,13 @@ impl Facts {
     /// The arrival fact in force.
     #[inline]
     pub(crate) fn last_arrival(&self) -> Option<Timestamps> {
-        self.arrivals.last_key_value().map(|(_, value)| Timestamps::from_value(*value))
+        self.latest.arrival
     }
 
     /// Whether a fact lies beyond this offset, because the input was truncated or recreated.
     #[inline]
     pub(crate) fn has_any_after(&self, offset: Offset) -> bool {
-        [&self.log_times, &self.arrivals]
-            .iter()
-            .any(|facts| facts.last_key_value().is_some_and(|(last, _)| *last > offset))
+        self.latest.offset.is_some_and(|last| last > offset)
     }
 
     /// The time of the arrival fact in force, if producers set the timestamps.

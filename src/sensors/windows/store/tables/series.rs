@@ -81,7 +81,7 @@ pub struct SeriesEvent {
 impl SeriesTable {
     pub(crate) fn new(settings: &Settings, backing: &Backing) -> Self {
         let seed = RandomState::new().hash_one(0);
-        let storage = SeriesStorage::new(settings.series_since_ms(), backing);
+        let storage = SeriesStorage::new(settings, backing);
         Self {
             storage,
             index: HashTable::default(),
@@ -112,7 +112,7 @@ impl SeriesTable {
     /// Switches to compatible settings. There must be no open batch.
     pub(crate) fn reconfigure(&mut self, settings: &Settings) {
         self.unload_all();
-        self.storage.series_since_ms = settings.series_since_ms();
+        self.storage.configure(settings);
         self.has_deadlines = settings.has_expiry();
     }
 

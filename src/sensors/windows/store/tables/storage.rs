@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use hotspare_types::prefetch::prefetch;
 
 use crate::changelog::SeriesKey;
-use crate::settings::WindowSettings;
+use crate::settings::{Settings, WindowSettings};
 use crate::store::ids::{EntryId, FIRST_ID, SeriesId};
 use crate::store::memory::allocator::{Backing, ChunkAllocator};
 use crate::store::memory::arena::{Arena, Location};
@@ -82,6 +82,8 @@ impl From<Location> for PackedSlot {
 pub(crate) struct SeriesStorage {
     /// The log time from which series can count as idle, or `None` if series metadata is not written to the changelog.
     pub(crate) series_since_ms: Option<i64>,
+    /// Whether series entries leave out a watermark that a window shows.
+    pub(crate) derives_watermarks: bool,
     pub(crate) names: MetricNames,
     pub(crate) slots: Vec<PackedSlot>,
     free: Vec<u32>,
@@ -106,8 +108,15 @@ pub(crate) struct SeriesStorage {
 }
 
 impl SeriesStorage {
-    pub(crate) fn new(series_since_ms: Option<i64>, backing: &Backing) -> Self {
-        Self { series_since_ms, arena: Arena::new(backing), ..Self::default() }
+    pub(crate) fn new(settings: &Settings, backing: &Backing) -> Self {
+        let mut storage = Self { arena: Arena::new(backing), ..Self::default() };
+        storage.configure(settings);
+        storage
+    }
+
+    pub(crate) fn configure(&mut self, settings: &Settings) {
+        self.series_since_ms = settings.series_since_ms();
+        self.derives_watermarks = settings.has_current_rules() && settings.only_closes_idle_windows();
     }
 
     pub(crate) fn since_ms(&self) -> i64 {
@@ -272,7 +281,7 @@ impl SeriesStorage {
     ) -> Option<T> {
         if let Some(mut series) = self.get(id).filter(|series| series.is_used).cloned() {
             let mut staged = StagedSeries::default();
-            series.stage(&mut staged);
+            series.stage(&mut staged, self.derives_watermarks);
             series.commit(staged.get(0), &mut ChunkAllocator::default(), &mut Vec::new());
             Some(read(&EncodedSeries::read(&series.stored.cell)?, series.stored.entries_from(FIRST_ID)))
         } else {

@@ -92,7 +92,7 @@ impl EntryTable for SeriesTable {
     fn write_changes(&mut self, writer: &mut EntryWriter<'_>) {
         self.staged.clear();
         for (number, series) in self.storage.touched().enumerate() {
-            series.stage(&mut self.staged);
+            series.stage(&mut self.staged, self.storage.derives_watermarks);
             for (id, value) in self.staged.get(number) {
                 let (entry, old) = match id {
                     Some(id) => (entry_key(series.key(), id), series.stored.get(id)),
