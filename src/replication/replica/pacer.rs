@@ -174,6 +174,12 @@ impl Pacer {
         if self.has(Adjustment::PromotionLimit) { PROMOTIONS_MAX } else { u16::MAX.into() }
     }
 
+    /// Whether requests that can wait should give way to promotions.
+    pub(crate) fn gives_way(&self, now: Instant) -> bool {
+        let is_recent = self.promoted_at.is_some_and(|at| now.saturating_duration_since(at) < GIVE_WAY_MAX);
+        is_recent && !self.promoting.is_empty() && self.has(Adjustment::Promotion)
+    }
+
     pub(crate) fn begin_promotion(&mut self, partition: PartitionId, now: Instant) {
         self.actives.insert(partition);
         self.promoting.insert(partition);
@@ -268,8 +274,7 @@ impl Pacer {
             lengthen(Adjustment::Backlog, base * BACKLOG_FACTOR);
         }
         lengthen(Adjustment::BusyBroker, self.queueing.slowdown().min(self.slowdown_max()));
-        let is_recent = self.promoted_at.is_some_and(|at| now.saturating_duration_since(at) < GIVE_WAY_MAX);
-        if is_recent && !self.promoting.is_empty() && self.has(Adjustment::Promotion) {
+        if self.gives_way(now) {
             interval = Interval { length: interval.length + GIVE_WAY_MAX, reason: Some(Adjustment::Promotion) };
         }
         interval

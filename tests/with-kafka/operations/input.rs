@@ -44,7 +44,8 @@ fn reading_goes_on_behind_input_that_was_deleted_unread_and_the_history_says_wha
 #[test]
 fn a_successor_says_what_the_restart_of_a_dead_active_has_skipped() {
     let tokens = Tokens::new();
-    let mut cluster = tokens.plan(Broker::shared(), 1, 1).config("[replication]\nstandbys = 0").start();
+    let mut cluster =
+        tokens.plan(Broker::shared(), 1, 1).config("replication.standbys = 0\ndrill.enabled = true").start();
     let mut workload = Workload::new(88, 1);
     cluster.broker.produce(&cluster.topic, &workload.chunk(100));
     cluster.wait_clean();

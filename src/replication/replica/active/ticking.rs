@@ -47,7 +47,10 @@ impl<M: StateMachine> ActiveLoop<M> {
         let is_recent = evidence.proof.zip(fetched_at).is_some_and(|(proof, fetched_at)| proof.sent_at >= fetched_at);
         let interval = clock.outage_check_ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));
         let demand = Demand { interval, is_urgent: is_due && !is_recent, fetching_since: self.contact.fetching_since };
-        let needs_log_end = (clock.is_used || is_due) && !state.settings().is_retired();
+        // The first lookup of a tenure would delay the promotions of its node, its own among them.
+        let is_watching = clock.is_used
+            && (self.tenure.status.demands_log_end() || !self.tenure.context.scheduler.pacer().gives_way(now.instant));
+        let needs_log_end = (is_watching || is_due) && !state.settings().is_retired();
         self.tenure.status.demand_log_end(needs_log_end.then_some(demand));
 
         if self.clock.is_paced(clock, now.instant) {

@@ -47,6 +47,10 @@ impl<M: StateMachine> Published<M> {
         }
     }
 
+    pub(crate) fn demands_log_end(&self) -> bool {
+        self.log_end.demand.lock().is_some()
+    }
+
     pub(crate) fn log_end_evidence(&self) -> Evidence {
         *self.log_end.evidence.lock()
     }
