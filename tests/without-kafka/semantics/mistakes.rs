@@ -50,7 +50,7 @@ fn the_table_accounts_for_the_whole_sample() {
             "label    site         set in 1 of 1499 readings, such as \"north\"",
             "metric   value        1499 of 1500 valid, from 1 to 1000",
             "counter  value        1 restarts and 0 dropped steps in 1 series",
-            "guess    value        the increase of 1499 rests on guesses about its falls. If each fall is a restart, they are right: list it in output.increase.restarts_on_fall. If it is a lifetime total, they add 500: list it in output.increase.never_restarts",
+            "guess    value        the increase of 1499 rests on guesses about its falls. If it counts jobs or sessions, they are right: list it in output.increase.restarts_on_fall. If it is a lifetime total, they add 500: list it in output.increase.never_restarts. Leave a daily or monthly counter unlisted",
             "rule     high         1 raised; matches 10 of 1499 readings, fails on 0",
         ]
     );
@@ -306,12 +306,57 @@ fn the_amount_that_rests_on_guesses_is_shown_with_the_key_that_settles_it() {
         report.table.into_iter().find(|row| row.starts_with("guess"))
     };
     let row = guesses("").unwrap();
-    assert_has(&row, "If each fall is a restart, they leave out 80");
+    assert_has(&row, "If it counts jobs or sessions, they leave out 80");
     assert_has(&row, "list it in output.increase.restarts_on_fall");
     for key in ["restarts_on_fall", "never_restarts"] {
         assert_eq!(guesses(&format!("{key} = ['value']")), None);
         assert_has(&advice(&format!("[output.increase]\n{key} = ['valeu']"), &jobs), "\"valeu\" matches no metric");
     }
+}
+
+/// The values of one counter, ten minutes apart.
+fn counter(values: &[f64]) -> String {
+    readings(&Vec::from_iter((0..).step_by(600).zip(values.iter().copied())))
+}
+
+#[test]
+fn a_declared_restart_that_looks_like_a_dip_or_an_overlap_is_a_warning() {
+    let declared = "[output.increase]\nrestarts_on_fall = ['value']";
+    for (values, example) in [
+        (&[0.0, 2.0, 4.5, 4.25, 6.0][..], "from 4.5 to 4.25"),
+        (&[0.0, 8.0, 14.0, 7.0, 0.0, 1.0], "from 14 to 7"),
+        (&[40.0, 50.0, 20.0, 51.0, 21.0], "from 50 to 20"),
+    ] {
+        let found = advice(declared, &counter(values));
+        assert_has(&found, "warning: output.increase.restarts_on_fall: 1 restarts of metric \"value\"");
+        assert_has(&found, example);
+        assert!(!advice("[output.increase]", &counter(values)).contains("warning: "), "{values:?}");
+    }
+}
+
+#[test]
+fn jobs_starts_and_dropped_spikes_are_no_doubtful_restarts() {
+    let declared = "[output.increase]\nrestarts_on_fall = ['value']\nmax_step = 50";
+    for values in [
+        &[0.0, 40.0, 0.0, 40.0, 10.0, 40.0, 20.0, 40.0, 60.0][..],
+        &[0.0, 1.0, 0.0, 1.0, 0.0, 1.0],
+        &[10.0, 20.0, 5000.0, 30.0, 4.0],
+    ] {
+        assert_eq!(advice(declared, &counter(values)), "", "{values:?}");
+    }
+}
+
+#[test]
+fn a_proposal_keeps_daily_counters_out_of_the_lists() {
+    assert_has(&proposed(&values(|n| 1_000 + 5 * n)), "# Leave a daily or monthly counter unlisted.");
+}
+
+#[test]
+fn a_total_that_is_repeated_through_an_outage_needs_max_step_beside_max_rate() {
+    let records = counter(&[100.0, 101.0, 101.0, 101.0, 105.0, 106.0]);
+    let increase = |limits: &str| windows(&format!("[output.increase]\n{limits}"), &records, "increase").concat();
+    assert_eq!(increase("max_rate = 12"), "m value 0 2");
+    assert_eq!(increase("max_rate = 12\nmax_step = 10"), "m value 0 6");
 }
 
 #[test]

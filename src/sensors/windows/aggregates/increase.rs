@@ -17,8 +17,8 @@ pub(super) const FIELDS: &[&str] = &["increase"];
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct IncreaseSection {
-    /// The metrics that begin at 0 with each job or day. Every fall is a restart, so a false 0 counts the run again. `wrap_at`,
-    /// `both_ways` and `falls_back` do not apply to them.
+    /// The metrics that begin at 0 with each job or session. Every fall is a restart, so a dip or a false 0 counts the run again.
+    /// Leave daily and monthly counters unlisted, because they dip. `wrap_at`, `both_ways` and `falls_back` do not apply to listed metrics.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     restarts_on_fall: Vec<String>,
     /// The metrics that are lifetime totals. After a fall, counting resumes above the last good total, so a replacement with a lower

@@ -6,6 +6,7 @@ use hotspare_readings::checks::Advice;
 use hotspare_windows::aggregates::{CounterKind, Meter, OrderedSettings, Point, SCHEDULE_TOLERANCE_MS, Totals};
 use hotspare_windows::settings::Settings;
 
+use super::restarts;
 use crate::review::{Review, Row};
 
 /// This many counters of a device are compared with each other.
@@ -15,11 +16,11 @@ const MOVES_MIN: u64 = 10;
 /// The search for interleaved counters gives up beyond this many.
 const INTERLEAVED_MAX: usize = 256;
 
-struct Counter<'a> {
-    device: &'a str,
-    metric: &'a str,
-    points: Vec<Point>,
-    ordered: OrderedSettings,
+pub(super) struct Counter<'a> {
+    pub(super) device: &'a str,
+    pub(super) metric: &'a str,
+    pub(super) points: Vec<Point>,
+    pub(super) ordered: OrderedSettings,
 }
 
 fn counters<'a>(review: &'a Review, settings: &Settings) -> impl Iterator<Item = Counter<'a>> {
@@ -147,7 +148,7 @@ fn check_moves(metric: &str, tally: &Tally, ordered: OrderedSettings, advice: &m
 
 /// Says what the guesses about falls have added or left out, compared with each kind that the user can declare.
 fn describe_guesses(tally: &Tally, ordered: OrderedSettings) -> Option<String> {
-    let mut kinds = vec![(&tally.if_restarting, "If each fall is a restart", CounterKind::RestartsOnFall)];
+    let mut kinds = vec![(&tally.if_restarting, "If it counts jobs or sessions", CounterKind::RestartsOnFall)];
     if ordered.restart_schedule().is_none() {
         kinds.push((&tally.if_lifetime, "If it is a lifetime total", CounterKind::NeverRestarts));
     }
@@ -168,6 +169,7 @@ fn describe_guesses(tally: &Tally, ordered: OrderedSettings) -> Option<String> {
         };
         cases.push(format!("{condition}, they {effect}: list it in {}", kind.key()));
     }
+    cases.push("Leave a daily or monthly counter unlisted".to_owned());
     let increase = rounded(tally.totals.increase());
     Some(format!("the increase of {increase} rests on guesses about its falls. {}", cases.join(". ")))
 }
@@ -182,6 +184,7 @@ pub(super) fn advise(review: &Review, settings: &Settings, advice: &mut Advice) 
         check_moves(metric, &tally, settings.aggregates().ordered(metric).unwrap_or_default(), advice);
     }
     let counters: Vec<_> = counters(review, settings).collect();
+    advice.warnings.extend(restarts::warnings(&counters));
     let split = counters.chunk_by(|a, b| a.device == b.device).find_map(|of_device| {
         let compared = &of_device[..of_device.len().min(COMPARED_MAX)];
         (1..compared.len()).find_map(|index| compared[..index].iter().find_map(|it| split(it, &compared[index])))

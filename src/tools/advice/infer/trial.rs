@@ -82,7 +82,8 @@ pub(super) fn footer(outcomes: &Outcomes) -> String {
     format!(
         "\n{table}\n# These grow like the total of a meter. For the consumption in each window:\n# [output.increase]\n# metrics = {metrics}\n\
          # Does your counter restart? List each metric under its answer, or the meaning of each fall is guessed.\n\
-         # restarts_on_fall = []   # yes: it begins at 0 with each job or day\n\
-         # never_restarts = []     # no: it is a lifetime total\n"
+         # restarts_on_fall = []   # yes: it begins at 0 with each job or session\n\
+         # never_restarts = []     # no: it is a lifetime total\n\
+         # Leave a daily or monthly counter unlisted. Such counters dip, and the guess tells a dip from a restart.\n"
     )
 }
