@@ -20,6 +20,7 @@ use hotspare_readings::text::{as_string, write_string};
 use hotspare_registry::SchemaSource;
 use hotspare_types::sensors::rejection::IdleLosses;
 use hotspare_types::{InputPartition, PartitionId, printable, text_file};
+use hotspare_windows::alarms::Rule;
 use hotspare_windows::devices::DeviceTable;
 use hotspare_windows::settings::{Emit, OutputFormat, Settings};
 use hotspare_windows::store::{Batch, Store, StoredSchemas};
@@ -191,6 +192,7 @@ impl Run<'_> {
         if let Some(file) = &self.file {
             device_table::advise(file, &settings, &stores, &mut advice);
         }
+        advice.warnings.extend(settings.alarms().rules().iter().filter_map(Rule::time_of_day_warning));
         advice.warnings.extend(summary::nothing_counted(&stores));
         let table = self.account.as_ref().map(|account| account.table(&stores)).unwrap_or_default();
         Ok(Report { notes: layout.notes.into_iter().chain(table_note).collect(), advice, summary, table })

@@ -266,6 +266,21 @@ fn a_certain_mistake_is_a_warning() {
 }
 
 #[test]
+fn only_try_warns_about_a_condition_on_the_time_of_day() {
+    for (condition, is_warned) in [
+        ("value == 1 && timestamp(time_ms).getHours(\"UTC\") < 6", true),
+        ("latest.value == 1 && time_ms.getDayOfWeek() == 0", true),
+        ("value == 1 && time_ms > 1704067200000", false),
+    ] {
+        let rule = format!("[[alarm]]\nname = 'r'\nraise = '{condition}'");
+        let found = advice(&rule, &readings(&[(0, 0.0), (600, 1.0)]));
+        assert_eq!(found.contains("warning: alarm.r.raise: reads the time of day"), is_warned, "{found}");
+        let settings = hotspare_config::parse_settings(&format!("[input]\ntopic = 't'\n{rule}")).unwrap();
+        assert_eq!([settings.warnings(None), settings.notes()].concat(), [""; 0]);
+    }
+}
+
+#[test]
 fn a_guess_is_only_a_note() {
     let rare_metric =
         "value = [{ pointer = '/v', members = true }]\n[[alarm]]\nname = 'r'\nmetrics = ['leak']\nraise = 'value > 0'";

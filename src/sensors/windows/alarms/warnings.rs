@@ -8,6 +8,32 @@ use super::condition::{Dialect, Evaluation, Inputs, Variable};
 use super::rules::Rule;
 use crate::devices::Cell;
 
+/// How the names of CEL's methods for the clock and the calendar begin.
+const CALENDAR_METHODS: [&str; 7] =
+    ["getHours", "getMinutes", "getSeconds", "getDayOf", "getDate", "getMonth", "getFullYear"];
+
+impl Rule {
+    /// The metrics that the rule lists in `metrics`, or reads as `latest`.
+    pub fn named_metrics(&self) -> impl Iterator<Item = &str> {
+        self.metrics.iter().flatten().chain(&self.latest_metrics).map(String::as_str)
+    }
+
+    /// Finds a condition on the time of day. Only `try` reports it, because it works for devices that report regularly.
+    #[must_use]
+    pub fn time_of_day_warning(&self) -> Option<String> {
+        let (key, _) = self.conditions().find(|(_, condition)| {
+            condition.variables().contains(&Variable::Time)
+                && CALENDAR_METHODS.into_iter().any(|method| condition.text().contains(method))
+        })?;
+        Some(format!(
+            "alarm.{}.{key}: reads the time of day or the date, but a verdict changes only with a reading. If a device is quiet when \
+             the hours begin or end, the alarm is missed or false. Repair: follow the recipe for a door \
+             (docs/guide/alarms.md#write-a-rule)",
+            self.name
+        ))
+    }
+}
+
 /// `metrics` is `None` if they are unknown. `labels` has the types that a sample has shown, if any.
 pub(crate) fn check(rule: &Rule, topics: &Names, metrics: Option<&Names>, labels: &[Type]) -> Vec<String> {
     let mut warnings = Vec::new();
