@@ -4,6 +4,7 @@ mod counters;
 mod restarts;
 mod silence;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hotspare_readings::InputRecord;
@@ -59,8 +60,19 @@ impl Account {
 
     #[must_use]
     pub(crate) fn advice(&self, stores: &[&Store]) -> Advice {
-        let mut advice =
-            self.settings.sample_advice(self.review.types(), &self.review.label_types(), self.review.metrics());
+        let named = self.settings.alarms().rules().iter().flat_map(|rule| rule.named_metrics());
+        let booleans = BTreeSet::from_iter(named.filter(|metric| self.review.needs_booleans(metric)));
+        let mut metrics = self.review.metrics();
+        if let Some(metrics) = &mut metrics {
+            // These names are right, so they must not be reported as misspelt.
+            metrics.extend(booleans.iter().map(|metric| (*metric).to_owned()));
+        }
+        let mut advice = self.settings.sample_advice(self.review.types(), &self.review.label_types(), metrics);
+        for metric in booleans {
+            advice.warnings.push(format!(
+                "metric {metric:?} is true or false, so it is not read and no rule sees it. Repair: set booleans = true in [input]"
+            ));
+        }
         self.review.advise(&mut advice);
         counters::advise(&self.review, &self.settings, &mut advice);
         let mut troubles = DeviceTroubles::default();

@@ -305,6 +305,11 @@ impl Review {
         (1..METRICS_MAX).contains(&self.tally.metrics.len()).then(|| self.tally.metrics.keys().cloned().collect())
     }
 
+    /// Whether the sample lacks this metric only because `booleans` is not set.
+    pub(crate) fn needs_booleans(&self, metric: &str) -> bool {
+        !self.tally.metrics.contains_key(metric) && self.fields.needs_booleans(metric)
+    }
+
     pub(crate) fn label_types(&self) -> Vec<Type> {
         self.tally.labels.iter().map(|label| label.values.clone()).collect()
     }

@@ -281,6 +281,18 @@ fn only_try_warns_about_a_condition_on_the_time_of_day() {
 }
 
 #[test]
+fn a_rule_on_an_unread_boolean_is_told_the_key_and_not_a_misspelling() {
+    let records = members(2, |_| r#""v":{"valve":true,"flow":0,"spare":false}"#.to_owned());
+    for rule in ["raise = 'latest.valve == 1 && latest.flow < 0.5'", "metrics = ['valve']\nraise = 'value == 1'"] {
+        let settings = format!("value = [{{ pointer = '/v', members = true }}]\n[[alarm]]\nname = 'r'\n{rule}");
+        let found = advice(&settings, &records);
+        assert_has(&found, "warning: metric \"valve\" is true or false");
+        assert!(!found.contains("matches no metric") && !found.contains("spare"), "{found}");
+        assert_eq!(advice(&format!("booleans = true\n{settings}"), &records), "");
+    }
+}
+
+#[test]
 fn a_guess_is_only_a_note() {
     let rare_metric =
         "value = [{ pointer = '/v', members = true }]\n[[alarm]]\nname = 'r'\nmetrics = ['leak']\nraise = 'value > 0'";

@@ -32,6 +32,8 @@ pub(super) struct Field {
     pub(super) read: u64,
     pub(super) unread: u64,
     pub(super) kinds: BTreeSet<&'static str>,
+    /// Whether the field would be a metric if `booleans` were set.
+    needs_booleans: bool,
     /// Some of the unread numbers, from records that no filter leaves out.
     numbers: Vec<f64>,
     /// The depth of the innermost array around the field.
@@ -110,6 +112,13 @@ impl FieldTable {
 
     pub(super) fn unlisted(&self) -> u64 {
         self.found.unlisted
+    }
+
+    /// Whether the field of this metric is unread because it is true or false.
+    pub(super) fn needs_booleans(&self, metric: &str) -> bool {
+        // Line protocol puts the measurement before the name of the field.
+        let is_named = |name: &String| name == metric || metric.ends_with(&format!(".{name}"));
+        self.found.fields.iter().any(|(path, field)| field.needs_booleans && path.last().is_some_and(is_named))
     }
 
     /// `values` are the paths of the mapped values.
@@ -228,6 +237,9 @@ impl Found {
             return field.read += 1;
         }
         field.unread += 1;
+        let is_members = |extent: &Extent| matches!(extent, Extent::Numbers { .. });
+        field.needs_booleans |=
+            leaf.is_boolean() && is_member && place.parents.iter().any(|node| node.extents.iter().any(is_members));
         if place.is_kept && field.numbers.len() < NUMBERS_MAX {
             field.numbers.extend(number.filter(|number| !field.numbers.contains(number)));
         }
