@@ -44,6 +44,22 @@ impl Account {
         &self.review
     }
 
+    pub(crate) fn review_mut(&mut self) -> &mut Review {
+        &mut self.review
+    }
+
+    /// For a file whose order need not be that of a topic.
+    #[must_use]
+    pub(crate) fn order_note(&self) -> Option<String> {
+        let rules = self.settings.alarms().rules();
+        let rule = rules.iter().find(|rule| self.review.is_out_of_order(&rule.latest_metrics))?;
+        Some(format!(
+            "the file is sorted by metric or has the newest record first, so alarm {} does not see the values that belong together. \
+             Repair: add --own-time",
+            rule.name
+        ))
+    }
+
     /// The lines of a table with each field, filter, label, metric, counter and rule.
     #[must_use]
     pub(crate) fn table(&self, stores: &[&Store]) -> Vec<String> {

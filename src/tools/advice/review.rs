@@ -310,6 +310,18 @@ impl Review {
         !self.tally.metrics.contains_key(metric) && self.fields.needs_booleans(metric)
     }
 
+    /// Whether the records are sorted by these metrics, or have the newest first.
+    pub(crate) fn is_out_of_order(&self, metrics: &[String]) -> bool {
+        self.tally.series.is_out_of_order(metrics)
+    }
+
+    /// Call this if the sample is a table. Its local times have been converted for JSON, so they no longer show that they need the zone.
+    pub(crate) fn allow_for_table(&mut self) {
+        if self.input.format() == Format::Json {
+            self.without_zone = None;
+        }
+    }
+
     pub(crate) fn label_types(&self) -> Vec<Type> {
         self.tally.labels.iter().map(|label| label.values.clone()).collect()
     }

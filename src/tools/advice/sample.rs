@@ -33,7 +33,7 @@ use self::spool::Spool;
 use crate::account::Account;
 use crate::device_table;
 use crate::replay::{Commits, Host, Replay};
-use crate::sample_file::{Entry, FileError, Target};
+use crate::sample_file::{Entry, FileError, TABLE, Target};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options<'a> {
@@ -185,10 +185,18 @@ impl Run<'_> {
             summary.push(format!("  {}", self.collected.idle_losses));
         }
         summary.extend(summary::alarms(&stores, self.collected.alarm_events));
+        if let Some(account) = &mut self.account
+            && layout.name == TABLE
+        {
+            account.review_mut().allow_for_table();
+        }
         let mut advice = match &self.account {
             Some(account) => account.advice(&stores),
             None => Advice { warnings: settings.warnings(None), notes: settings.notes() },
         };
+        if matches!(source, Source::File(_)) && !layout.has_metadata {
+            advice.notes.extend(self.account.as_ref().and_then(Account::order_note));
+        }
         if let Some(file) = &self.file {
             device_table::advise(file, &settings, &stores, &mut advice);
         }

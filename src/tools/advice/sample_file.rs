@@ -29,6 +29,9 @@ const ARRAY_OF_ONE_RECORD_MAX: usize = 100;
 /// How much of a file is examined to recognize a table.
 const HEAD_BYTES: u64 = 64 << 10;
 
+/// The [`Layout::name`] of a table.
+pub(crate) const TABLE: &str = "the rows of a CSV table";
+
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
     #[error("cannot read {}: {source}", path.display())]
@@ -95,7 +98,7 @@ impl<R: BufRead + Seek> SampleFile<'_, R> {
                 let stem = path.file_stem().unwrap_or_default().to_string_lossy();
                 let rows::Records { records, notes } = rows::convert(table, target, &stem).map_err(invalid)?;
                 records.into_iter().try_for_each(|(key, value)| emit(key.map(String::into_bytes), value))?;
-                return Ok(Layout { name: "the rows of a CSV table", has_metadata: false, notes });
+                return Ok(Layout { name: TABLE, has_metadata: false, notes });
             }
             let is_named_csv = path.extension().is_some_and(|it| it.eq_ignore_ascii_case("csv"));
             if is_named_csv && input.is_some_and(|input| input.time.from != "record") {

@@ -31,6 +31,29 @@ fn rows_that_arrive_at_their_own_time_show_their_gaps_in_any_order() {
 }
 
 #[test]
+fn an_export_that_is_sorted_by_metric_needs_its_own_time() {
+    let settings = "input.value = [{ name = 'value', pointer = '/state', name_expression = 'body.entity' }]\n\
+        alarm = [{ name = 'dry', raise = 'latest.valve == 1 && latest.flow < 0.5' }]";
+    let file = |rows: [(&str, i64, i64); 4]| {
+        let rows = rows.map(|(metric, hour, value)| format!("a,{metric},{value},{}\n", 1_704_067_200 + hour * 3600));
+        format!("device_id,entity,state,ts\n{}", rows.concat())
+    };
+    let by_metric = file([("valve", 0, 1), ("valve", 2, 0), ("flow", 0, 9), ("flow", 1, 0)]);
+    assert!(tried(settings, &by_metric, "").2.contains("add --own-time"));
+    let (_, out, err) = tried(settings, &by_metric, "--own-time --alarms");
+    assert!(out.contains("raised") && !err.contains("--own-time"), "{out}{err}");
+    let by_time = file([("valve", 0, 1), ("flow", 0, 9), ("flow", 1, 0), ("valve", 2, 0)]);
+    assert!(!tried(settings, &by_time, "").2.contains("--own-time"));
+}
+
+#[test]
+fn the_zone_of_a_table_with_local_times_is_not_called_useless() {
+    let file = "ts,device_id,value\n2024-03-14 10:15:00,a,1\n2024-03-14 11:15:00,a,2\n";
+    let (_, _, err) = tried("input.time.zone = 'Europe/Berlin'", file, "");
+    assert!(err.contains("counted: 2 of 2") && !err.contains("has no effect"), "{err}");
+}
+
+#[test]
 fn a_trailing_separator_fits_the_columns_that_config_init_proposes() {
     let settings = "input.format = 'csv'\ninput.csv.columns = ['device_id', 'ts', 'value', '']";
     assert!(tried(settings, "device_id,ts,value,\na,1704067200,1,\n", "").2.contains("counted: 1 of 1"));

@@ -37,6 +37,15 @@ struct SeriesSample {
     ids: Vec<IdHistory>,
 }
 
+impl SeriesSample {
+    /// Whether the oldest reading comes in a later record than the newest one of `other`, although it is older.
+    fn arrives_behind(&self, other: &Self) -> bool {
+        let Some((oldest_ms, (_, oldest_record))) = self.values.first_key_value() else { return false };
+        let Some((newest_ms, (_, newest_record))) = other.values.last_key_value() else { return false };
+        oldest_ms < newest_ms && oldest_record > newest_record
+    }
+}
+
 #[derive(Default)]
 struct IdHistory {
     seen: BTreeSet<String>,
@@ -131,6 +140,17 @@ impl SampledSeries {
         list.extend(merged.cloned());
         advice.notes.extend(self.merged_values.clone());
         advice.warnings.extend(self.split_devices());
+    }
+
+    /// Whether a device has these metrics one after the other, or has the newest reading of one first.
+    pub(super) fn is_out_of_order(&self, metrics: &[String]) -> bool {
+        let mut devices = BTreeMap::<&str, Vec<&SeriesSample>>::new();
+        for ((device, metric), series) in &self.series {
+            if metrics.contains(metric) {
+                devices.entry(device.as_str()).or_default().push(series);
+            }
+        }
+        devices.values().any(|all| all.iter().any(|series| all.iter().any(|other| series.arrives_behind(other))))
     }
 
     pub(super) fn needs_all_tags(&self) -> bool {
