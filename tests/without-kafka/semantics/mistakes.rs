@@ -380,7 +380,7 @@ fn a_proposal_keeps_daily_counters_out_of_the_lists() {
 
 #[test]
 fn a_total_that_is_repeated_through_an_outage_needs_max_step_beside_max_rate() {
-    let records = counter(&[100.0, 101.0, 101.0, 101.0, 105.0, 106.0]);
+    let records = counter(&[100.0, 101.0, 101.0, 101.0, 105.0, 106.0, 106.0, 106.0, 106.0]);
     let increase = |limits: &str| windows(&format!("[output.increase]\n{limits}"), &records, "increase").concat();
     assert_eq!(increase("max_rate = 12"), "m value 0 2");
     assert_eq!(increase("max_rate = 12\nmax_step = 10"), "m value 0 6");
