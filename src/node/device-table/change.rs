@@ -10,6 +10,7 @@ use hotspare_windows::devices::{Cell, Column, DeviceTable, LayerBuilder, Row, Sc
 use crate::cells::{self, describe, shown};
 use crate::edits::{AppliedExport, Edits};
 use crate::file::{FileRow, TableFile};
+use crate::leading_zeros;
 use crate::summary::Sheet;
 
 pub(crate) const ROWS_MAX: u64 = 2_000_000;
@@ -108,6 +109,9 @@ impl<'a> Draft<'a> {
         })?;
         sheet.hashes.sort_unstable();
         check_unique(file, &sheet.hashes)?;
+        if self.result.change.added > 0 {
+            leading_zeros::check(file, &sheet, self.base)?;
+        }
         let absent = match edits {
             Some(edits) => self.finish_edits(edits, &sheet, remove.is_some())?,
             None => self.finish_file(&sheet, remove.is_some()),

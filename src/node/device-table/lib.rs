@@ -28,6 +28,7 @@ pub mod folder;
 mod follower;
 mod gate;
 mod header;
+mod leading_zeros;
 mod offline;
 mod quotes;
 mod seal;

@@ -94,3 +94,14 @@ fn an_unknown_or_damaged_version_refuses_the_file() {
     assert!(office.edit(&[("export-1-", "export-9-")], None).unwrap_err().contains("export of version 9"));
     assert!(office.edit(&[("export-1-", "export-")], None).unwrap_err().contains("has been changed"));
 }
+
+#[test]
+fn a_key_that_has_lost_its_zeros_refuses_the_file_until_the_old_row_is_removed() {
+    let mut office = Office::new();
+    apply(&mut office.node, "090,4");
+    office.export = to_csv_for_edit(&office.node.catalog.newest().unwrap().table, &schema());
+    let edits = [("\n090,4", "\n90,5")];
+    assert!(office.edit(&edits, None).unwrap_err().contains("only in leading zeros from \"090\""));
+    office.remove("090");
+    assert_eq!(office.edit(&edits, None).unwrap(), "90,5 x,1 y,2 z,3 ");
+}

@@ -132,6 +132,22 @@ fn rows_go_only_if_their_number_is_given_and_absent_columns_stay() {
     assert!(applied(PLAIN, b"", Some(2)).unwrap_err().contains("empty"));
 }
 
+#[test]
+fn a_new_key_that_differs_from_an_absent_one_only_in_leading_zeros_is_refused() {
+    for (old, new) in [("090", "90"), ("000", "0"), ("0090", "090"), ("90", "090")] {
+        let base = format!("serial,limit\na,1\n{old},1\n");
+        for remove in [None, Some(1)] {
+            let error = applied(&base, format!("serial,limit\na,1\n{new},2\n").as_bytes(), remove).unwrap_err();
+            let wanted = format!("line 3: the new key {new:?} differs only in leading zeros from {old:?}");
+            assert!(error.starts_with(&wanted), "{error}");
+        }
+        let both = format!("serial,limit\n{old},1\n{new},2\n");
+        assert_eq!(applied(&base, both.as_bytes(), None).unwrap().change.added, 1);
+    }
+    let file = b"serial,limit\n90,2\n900,2\n";
+    assert_eq!(applied("serial,limit\n090,1\n90,1\n", file, None).unwrap().change.added, 1);
+}
+
 proptest! {
     #![proptest_config(hotspare_types::testing::cases(300))]
 
