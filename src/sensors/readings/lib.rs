@@ -19,6 +19,7 @@
 //! - [`expression`] compiles and evaluates CEL, and `expression/check.rs` is its type pass.
 //!   `settings/variable.rs` and `mapping/scope.rs` give an expression the fields of a record.
 //! - [`inspect`] shows tools how the decoder sees a record. Nodes do not need it.
+//! - [`notation`] finds the settings that read a time in another notation.
 //!
 //! To add a format of nested values, write a module in `decode::codec` that fills a `decode::document::Builder`. A format that defines its
 //! own readings implements `InputFormat`, like `mapping/senml.rs`. Both need a [`Format`] and a rejection [`Reason`].
@@ -30,6 +31,7 @@ mod decode;
 pub mod expression;
 pub mod inspect;
 mod mapping;
+pub mod notation;
 pub mod number;
 mod outcome;
 mod pointer;

@@ -163,6 +163,9 @@ fn a_value_that_gives_no_reading_is_recognised() {
         (decode, b"{\"p\":\"eyJhIjoxfQ==\"}".to_vec(), "the string is base64: set decode_base64 = true"),
         (influx, b"disk,path=C:\\,device_id=a used=5".to_vec(), "the backslash at byte 12 escapes what follows it"),
         (config, time("\"2024-01-01T00:00:00 Europe/Berlin\""), "has unexpected text after the time"),
+        (config, time("\"2024-01-01 01:00:00 CET\""), "If CET is +01:00 and CEST is +02:00, replace pointer"),
+        (config, time("\"01-Jan-24 12:00:00 AM\""), "set format = \"%d-%b-%y %I:%M:%S %p\""),
+        (config, time("45292.5"), "If this is a spreadsheet's serial date, replace pointer"),
         (config, time("1704067"), "in 1970, before input.limits.min_time"),
         (config, time("\"2004-05-17T10:00:00Z\""), "input.limits.max_past of 315360000000 ms"),
     ] {

@@ -74,10 +74,12 @@ pub fn repair(reason: &str) -> &'static str {
         "no_time" => "point input.time.pointer to the time of the reading, or set input.time.from = \"record\"",
         "no_zone" => "set input.time.zone to the time zone of the devices",
         "bad_time" => {
-            "point input.time.pointer to an ISO 8601 time or a Unix time, and check input.time.unit, or set input.time.format"
+            "point input.time.pointer to an ISO 8601 time or a Unix time, and check input.time.unit, or set input.time.format; \
+             a zone's abbreviation needs the input.time.expression that hotspare try --explain shows"
         }
         "before_min_time" => {
-            "check input.time.unit and the device clocks; for old data, raise input.limits.max_past or lower input.limits.min_time"
+            "check input.time.unit and the device clocks; for old data, raise input.limits.max_past or lower input.limits.min_time; \
+             a spreadsheet's serial date needs the input.time.expression that hotspare try --explain shows"
         }
         "future" => "check input.time.unit, input.time.zone and the device clocks, or raise input.limits.max_future",
         "no_value" => "point input.value.pointer to the measured value, or set input.skip_unmapped",

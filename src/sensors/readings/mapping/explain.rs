@@ -9,7 +9,7 @@ use crate::mapping::evidence::{
 };
 use crate::mapping::source::SourceValue;
 use crate::outcome::{Outcome, Reason};
-use crate::settings::compiled::{FilterSettings, InputSettings, Source};
+use crate::settings::compiled::{FilterSettings, InputSettings, Source, TimeSource};
 use crate::settings::tables::Literal;
 use crate::text::{as_string, write_double, write_string};
 use crate::timestamp::{self, TimeError};
@@ -201,8 +201,12 @@ impl BodyEvidence<'_> {
                 let (bytes, bytes_max) = (name.len(), settings.name_bytes_max);
                 format!("{} has {bytes} bytes, more than input.limits.max_device_id = {bytes_max}", quoted(name))
             }
-            Reason::NoTime | Reason::NoZone | Reason::BadTime => why_no_time(sources, reason),
-            Reason::BeforeMinTime | Reason::Future => why_implausible(sources, reason),
+            Reason::NoTime | Reason::NoZone | Reason::BadTime => {
+                with_time_repair(why_no_time(sources, reason), sources, reason)
+            }
+            Reason::BeforeMinTime | Reason::Future => {
+                with_time_repair(why_implausible(sources, reason), sources, reason)
+            }
             Reason::NoValue => why_no_value(settings),
             Reason::BadExpression => match self.value.map(|value| value.location) {
                 Some(ValueLocation::Failed(failure)) if self.device.and(self.time_ms).is_ok() => failure.to_owned(),
@@ -275,6 +279,23 @@ fn why_no_time(sources: &dyn Sources, reason: Reason) -> String {
             )
         }
         _ => format!("{what} at {location} is not a time in the years 0001 to 9998"),
+    }
+}
+
+/// Appends the settings that read a time in another notation, if they are known.
+fn with_time_repair(why: String, sources: &dyn Sources, reason: Reason) -> String {
+    let TimeSource::From(Source::Body(pointer)) = &sources.settings().time.source else { return why };
+    let SourceDescription { what, location } = sources.time();
+    let text = what.trim_matches('"');
+    let is_unread = reason == Reason::BadTime || crate::notation::is_serial_date(text);
+    // The location differs for a value with a `time_pointer`, which `input.time.expression` does not affect.
+    if !is_unread || location != pointer.text() {
+        return why;
+    }
+    match crate::notation::repair(text, &pointer.path()) {
+        Some(repair) if why.ends_with('?') => format!("{why} {repair}"),
+        Some(repair) => format!("{why}. {repair}"),
+        None => why,
     }
 }
 

@@ -1,5 +1,6 @@
 //! `input.time.format`: times in the form that a device writes. SEMANTICS 3.3.
 
+use jiff::Timestamp;
 use jiff::civil::{Time, date};
 use jiff::fmt::strtime;
 use jiff::tz::TimeZone;
@@ -35,8 +36,21 @@ impl TimeFormat {
         None
     }
 
-    pub(crate) fn text(&self) -> &str {
+    pub fn text(&self) -> &str {
         &self.0
+    }
+
+    /// Whether the format reads more than a date.
+    pub fn has_time_of_day(&self) -> bool {
+        ["%H", "%I", "%T", "%R"].into_iter().any(|conversion| self.0.contains(conversion))
+    }
+
+    /// Converts a text to ISO 8601. The result is in UTC if the text has an offset, and otherwise has no offset.
+    pub fn to_iso(&self, text: &str) -> Option<String> {
+        let time = self.parse(text.trim())?;
+        let instant = Timestamp::from_millisecond(time.local_ms - time.offset_ms.unwrap_or(0)).ok()?;
+        let suffix = if time.offset_ms.is_some() { "Z" } else { "" };
+        Some(format!("{}{suffix}", TimeZone::UTC.to_datetime(instant)))
     }
 
     /// Also reads 24:00, the end of a day.
