@@ -102,7 +102,7 @@ impl<R: BufRead + Seek> SampleFile<'_, R> {
             }
             let is_named_csv = path.extension().is_some_and(|it| it.eq_ignore_ascii_case("csv"));
             if is_named_csv && input.is_some_and(|input| input.time.from != "record") {
-                return Err(invalid((1, table::NO_TIMES.to_owned())).into());
+                return Err(invalid(table::without_times(&head)).into());
             }
         }
         let is_one_record = |length| target.map_or(length <= ARRAY_OF_ONE_RECORD_MAX, |it| it.settings.takes_arrays());

@@ -46,6 +46,40 @@ fn old_readings_in_a_new_file_get_the_setting_that_try_needs() {
 }
 
 #[test]
+fn dates_with_a_month_name_get_their_format() {
+    for (time, format) in [
+        ("02-Mar-22 12:00:43 PM", "%d-%b-%y %I:%M:%S %p"),
+        ("2 March 2022 12:00:43", "%d %B %Y %H:%M:%S"),
+        ("Mar 2, 2022 12:00:43 PM", "%b %d, %Y %I:%M:%S %p"),
+    ] {
+        let json = format!("{{\"device\":\"a\",\"time\":\"{time}\",\"value\":1.5}}\n");
+        for file in [json, format!("time,device,value\n\"{time}\",a,1.5\n")] {
+            let text = proposed(&file);
+            let wanted = format!("[input.time] pointer = \"/time\" format = \"{format}\" zone = \"UTC\"");
+            assert!(settings(&text).contains(&wanted), "{text}");
+            assert!(super::explained(&text, &file).contains("time 1646222443000 from"), "{text}");
+        }
+    }
+}
+
+#[test]
+fn the_expression_that_is_advised_for_a_serial_date_or_an_abbreviation_reads_it() {
+    for (time, others) in [
+        ("44622.5005", "unit = 's'\nlocal = true\nzone = 'Europe/Berlin'"),
+        ("\"2022-03-02 12:00:43 CET\"", ""),
+        ("\"2022-03-02 13:00:43 CEST\"", ""),
+    ] {
+        let file = format!("{{\"device\":\"a\",\"ts\":{time},\"value\":1.5}}\n");
+        let text = proposed(&file);
+        let line = text.lines().find(|line| line.starts_with("from = \"record\"  # UNSURE: ")).expect(&text);
+        let expression = line.split("expression = '").nth(1).and_then(|rest| rest.split('\'').next()).expect(line);
+        let config = text.replace(line, &format!("expression = '{expression}'\n{others}"));
+        assert!(super::explained(&config, &file).contains("time 1646218843000 from"), "{config}");
+        assert!(!text.contains("name = \"ts\""), "{text}");
+    }
+}
+
+#[test]
 fn every_sample_gives_a_configuration_or_an_error_that_says_why_not() {
     let mut proposals = 0;
     for (name, _, records) in cases::inputs() {

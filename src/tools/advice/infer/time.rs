@@ -2,7 +2,7 @@
 
 use hotspare_readings::timestamp;
 use hotspare_readings::timestamp::TimeError;
-use hotspare_readings::{TimeUnit, number};
+use hotspare_readings::{TimeUnit, notation, number};
 use jiff::tz::TimeZone;
 
 use super::field::{Field, Fields, has_word, is_within, last_token, normalized, position, text_of, tokens};
@@ -32,6 +32,8 @@ pub(super) struct Time {
     pub(super) from: String,
     pub(super) pointer: Option<String>,
     pub(super) unit: Option<TimeUnit>,
+    /// The format of dates with a month's name, and a comment on it.
+    pub(super) format: Option<(String, &'static str)>,
     /// The number of times without an offset.
     pub(super) local: usize,
     pub(super) zone: Option<Zone>,
@@ -64,7 +66,7 @@ fn time_stats(field: &Field) -> TimeStats {
     for (text, count) in &field.texts {
         let text = text.trim();
         if !number::is_number_text(text) {
-            match timestamp::from_iso(text, None) {
+            match timestamp::from_iso(&as_iso(text), None) {
                 Ok(_) => found.times += count,
                 Err(TimeError::NoZone) => {
                     found.times += count;
@@ -85,6 +87,28 @@ fn time_stats(field: &Field) -> TimeStats {
     found
 }
 
+/// Converts a date with a month's name to ISO 8601, and leaves other texts as they are.
+fn as_iso(text: &str) -> String {
+    notation::format_of(text).and_then(|format| format.to_iso(text)).unwrap_or_else(|| text.to_owned())
+}
+
+/// The format that reads the most dates with a month's name in the field.
+fn month_format(field: &Field) -> Option<notation::TimeFormat> {
+    notation::common_format(&Vec::from_iter(field.texts.keys().map(String::as_str)))
+}
+
+fn format_comment(format: &notation::TimeFormat, field: &Field) -> &'static str {
+    if !format.has_time_of_day() {
+        "UNSURE: each date counts as midnight; if another field has the time of day, join both in an expression"
+    } else if field.texts.keys().all(|text| text.to_lowercase().contains("may")) {
+        "UNSURE: the sample has only May; if June is written in full, use %B instead of %b"
+    } else if format.text().contains("%y") {
+        "dates with a month's name; the day is taken to precede the year"
+    } else {
+        "dates with a month's name"
+    }
+}
+
 /// Finds the unit that puts the number between the years 2000 and 2100.
 fn of_number(text: &str) -> Option<(TimeUnit, i64)> {
     let units = [TimeUnit::S, TimeUnit::Ms, TimeUnit::Us, TimeUnit::Ns];
@@ -92,9 +116,9 @@ fn of_number(text: &str) -> Option<(TimeUnit, i64)> {
     times.into_iter().find(|(_, time_ms)| PLAUSIBLE_MS.contains(time_ms))
 }
 
-/// Whether the text is an ISO 8601 time or a plausible Unix time.
+/// Whether the text is an ISO 8601 time, a date with a month's name or a plausible Unix time.
 pub(super) fn is_time(text: &str) -> bool {
-    of_number(text).is_some() || timestamp::from_iso(text, Some(&TimeZone::UTC)).is_ok()
+    of_number(text).is_some() || timestamp::from_iso(&as_iso(text), Some(&TimeZone::UTC)).is_ok()
 }
 
 /// A field that may hold the event time.
@@ -127,10 +151,21 @@ fn of_record(view: &View<'_>) -> Time {
         let name = normalized(&last_token(pointer));
         let is_named = ["time", "date", "stamp"].iter().any(|part| name.contains(part)) || name == "ts";
         let is_written = |text: &String| text.bytes().filter(u8::is_ascii_digit).count() >= 4;
-        is_named && !name.contains("uptime") && !field.texts.is_empty() && field.texts.keys().all(is_written)
+        let has_zones = field.texts.keys().all(|text| notation::has_abbreviation(text));
+        (is_named || has_zones)
+            && !name.contains("uptime")
+            && !field.texts.is_empty()
+            && field.texts.keys().all(is_written)
     };
     let unread: Vec<_> = view.body.in_order().into_iter().filter(looks_like_time).map(|(pointer, _)| pointer).collect();
-    let comment = if !unread.is_empty() {
+    let advice = unread.iter().find_map(|pointer| {
+        let text = view.body.by_pointer.get(*pointer)?.texts.keys().next()?;
+        let repair = notation::repair(text, &tokens(pointer))?.replace("replace pointer", "replace from");
+        Some(format!("UNSURE: this ignores {pointer}, which holds {text}. {repair}"))
+    });
+    let comment = if let Some(advice) = advice {
+        advice
+    } else if !unread.is_empty() {
         format!("UNSURE: {} may hold the time in another form; see format and expression", unread.join(" and "))
     } else if without == 0 {
         "the readings have no time of their own".to_owned()
@@ -140,7 +175,7 @@ fn of_record(view: &View<'_>) -> Time {
             records.len()
         )
     };
-    Time { from: "record".to_owned(), pointer: None, unit: None, local: 0, zone: None, comment }
+    Time { from: "record".to_owned(), pointer: None, unit: None, format: None, local: 0, zone: None, comment }
 }
 
 fn candidates<'f>(view: &View<'_>, from: Part, fields: &'f Fields, within: &str) -> Vec<Candidate<'f>> {
@@ -160,8 +195,14 @@ fn candidates<'f>(view: &View<'_>, from: Part, fields: &'f Fields, within: &str)
             None if stats.units.is_empty() || stats.is_subsecond() || is_near == Some(true) => UNKNOWN_RANK + 1,
             None => return None,
         };
+        let format = month_format(field);
+        // A firmware reports the date of its build in this notation.
+        if format.is_some() && rank > UNKNOWN_RANK && field.texts.len() == 1 && field.present > 1 {
+            return None;
+        }
         let is_metadata = field.is_in_array || names::is_about_message(pointer);
-        let rank = if is_metadata { rank + METADATA_RANK } else { rank };
+        let is_date_only = format.is_some_and(|format| !format.has_time_of_day());
+        let rank = if is_metadata || is_date_only { rank + METADATA_RANK } else { rank };
         let is_outside = names::container(pointer) == names::Container::Nothing;
         let rank = (is_near == Some(false), rank, is_outside, tokens(pointer).len());
         Some(Candidate { from, pointer, field, fields, stats, rank })
@@ -185,7 +226,7 @@ fn with_record_times(view: &View<'_>, from: Part, pointer: &str) -> Vec<(String,
     let step = view.bodies.len() / COMPARED_MAX + 1;
     let of = |body: &Body<'_>| {
         let text = text_of(body.at(from, pointer)?)?;
-        PLAUSIBLE_MS.contains(&body.record.timestamp_ms).then(|| (text.trim().to_owned(), body.record.timestamp_ms))
+        PLAUSIBLE_MS.contains(&body.record.timestamp_ms).then(|| (as_iso(text.trim()), body.record.timestamp_ms))
     };
     view.bodies.iter().step_by(step).filter_map(of).collect()
 }
@@ -207,7 +248,18 @@ fn of_candidate(view: &View<'_>, best: &Candidate<'_>) -> Time {
     let comment =
         format!("{} of {texts} parse as times, {kind}; in {} of {} {parts}", stats.times, field.present, fields.bodies);
     let zone = if stats.local > 0 { zone::find(&with_record_times(view, *from, pointer)) } else { None };
-    Time { from: from.name().to_owned(), pointer: Some((*pointer).to_owned()), unit, local: stats.local, zone, comment }
+    // With a format, numbers would no longer be read as Unix times.
+    let format = if unit.is_none() { month_format(field) } else { None };
+    let format = format.map(|format| (format.text().to_owned(), format_comment(&format, field)));
+    Time {
+        from: from.name().to_owned(),
+        pointer: Some((*pointer).to_owned()),
+        unit,
+        format,
+        local: stats.local,
+        zone,
+        comment,
+    }
 }
 
 /// Infers the time unit of line protocol.
@@ -221,7 +273,7 @@ pub(super) fn of_lines(timestamps: Option<&Field>, lines: usize) -> Time {
     };
     let comment = format!("in {with} of {lines} lines; the others use the Kafka timestamp");
     let pointer = Some("/timestamp".to_owned());
-    Time { from: "body".to_owned(), pointer, unit, local: 0, zone: None, comment }
+    Time { from: "body".to_owned(), pointer, unit, format: None, local: 0, zone: None, comment }
 }
 
 /// Whether the field holds times, judging by its values and by its name or magnitude.
@@ -230,6 +282,10 @@ pub(super) fn is_other_time(pointer: &str, field: &Field) -> bool {
     let is_named = has_word(TIME_NAMES, &name)
         || ["time", "date", "stamp"].iter().any(|part| name.contains(part))
         || name.ends_with("at");
+    let has_serial_dates = field.is_numeric() && field.texts.keys().all(|text| notation::is_serial_date(text));
+    if has_serial_dates && has_word(TIME_NAMES, &name) {
+        return true;
+    }
     let stats = time_stats(field);
     (is_named || stats.is_subsecond()) && stats.times * 2 > field.texts.values().sum::<usize>()
 }

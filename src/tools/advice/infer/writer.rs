@@ -80,6 +80,9 @@ impl TomlWriter {
                 self.set("pointer", &quoted(pointer), &time.comment);
             }
         }
+        if let Some((text, comment)) = &time.format {
+            self.set("format", &quoted(text), comment);
+        }
         if let Some(unit) = time.unit {
             let (unit, comment) = match unit {
                 TimeUnit::S => ("s", "the times fall in the years 2000 to 2100 as seconds"),

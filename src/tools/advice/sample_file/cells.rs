@@ -1,6 +1,7 @@
 //! Dates as spreadsheets write them.
 
 use hotspare_device_table::spreadsheet::is_digits;
+use hotspare_readings::notation;
 use jiff::civil::{Date, Time};
 
 /// Whether the cell may be a Unix time in seconds or in a smaller unit.
@@ -10,7 +11,20 @@ pub(super) fn is_epoch(cell: &str) -> bool {
 }
 
 pub(super) fn is_time(cell: &str) -> bool {
-    is_epoch(cell) || DateCell::of(cell).is_some()
+    is_epoch(cell) || is_date(cell)
+}
+
+/// Whether the cell is a date, with or without a time of day.
+pub(super) fn is_date(cell: &str) -> bool {
+    DateCell::of(cell).is_some() || notation::has_month_name(cell)
+}
+
+/// Whether the cell is a date without a time of day.
+pub(super) fn is_date_only(cell: &str) -> bool {
+    match DateCell::of(cell) {
+        Some(date) => date.time.is_empty(),
+        None => notation::format_of(cell).is_some_and(|format| !format.has_time_of_day()),
+    }
 }
 
 /// Parses a time of day with 24 or 12 hours.
@@ -23,7 +37,7 @@ fn clock(text: &str) -> Option<Time> {
 pub(super) struct DateCell<'a> {
     numbers: [&'a str; 3],
     has_dots: bool,
-    pub(super) time: &'a str,
+    time: &'a str,
 }
 
 impl<'a> DateCell<'a> {

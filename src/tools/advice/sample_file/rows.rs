@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::Value;
 
-use super::cells::{DateCell, is_epoch};
+use super::cells::{is_date, is_epoch};
 use super::table::{LineError, NO_TIMES, Sheet};
 use super::target::Target;
 use crate::shape::{Shape, put_value};
@@ -122,7 +122,7 @@ impl Columns {
     fn find_time(table: &mut Sheet, target: Option<Target<'_>>, must_be_unique: bool) -> Result<usize, LineError> {
         let configured = target.and_then(|target| target.input.time.pointer.as_deref()).map(name_of);
         let has_format = |cell: &str| target.is_some_and(|target| target.settings.input().has_time_format_of(cell));
-        let dates = table.columns_of(|cell| has_format(cell) || DateCell::of(cell).is_some());
+        let dates = table.columns_of(|cell| has_format(cell) || is_date(cell));
         let epochs = table.columns_of(is_epoch);
         let mut named = configured.as_deref().into_iter().chain(TIME_NAMES).filter_map(|name| table.named(name));
         let named = named.find(|index| dates.contains(index) || epochs.contains(index));
@@ -131,7 +131,9 @@ impl Columns {
             (None, several @ [_, _, ..]) if must_be_unique => return Err(ambiguous(table, several, "time", "ts")),
             (Some(index), _) | (None, &[index, ..]) => index,
         };
-        if !table.column(time).any(has_format) {
+        // Without settings, such dates stay as they are, so that `config init` proposes a format that also reads a topic.
+        let keeps_dates = target.is_none() && table.has_month_format(time);
+        if !keeps_dates && !table.column(time).any(has_format) {
             table.normalize_times(time)?;
         }
         Ok(time)
@@ -146,7 +148,7 @@ impl Columns {
         let is_value = |cell: &str| is_number(cell) || ["true", "false"].contains(&cell.to_lowercase().as_str());
         let mut numbers = table.columns_of(is_value);
         numbers.retain(|index| Some(*index) != time && Some(*index) != device);
-        let is_time = |cell: &str| DateCell::of(cell).is_some() || target.is_some_and(|it| it.may_read_time(cell));
+        let is_time = |cell: &str| is_date(cell) || target.is_some_and(|it| it.may_read_time(cell));
         let texts = || table.columns_of(|cell| !is_value(cell) && !is_time(cell));
         Ok(Self { time, devices: device.map_or_else(texts, |index| vec![index]), numbers })
     }

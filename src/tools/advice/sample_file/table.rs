@@ -3,9 +3,10 @@
 use std::io::Read;
 
 use hotspare_device_table::spreadsheet::{self, is_number, trimmed};
+use hotspare_readings::notation;
 use hotspare_windows::devices::simplified_name;
 
-use super::cells::{DateCell, is_epoch};
+use super::cells::{DateCell, is_date_only, is_epoch};
 
 pub(super) const NO_TIMES: &str = "no column holds times. Write times as 2024-03-05 10:00:00, or as Unix times with all \
     their digits, and separate the columns with commas, semicolons or tabs";
@@ -57,6 +58,17 @@ pub(super) fn delimiter_of(head: &[u8], is_time: &dyn Fn(&str) -> bool) -> Optio
     };
     let best = b",|;\t".iter().map(|delimiter| (timed_rows(*delimiter), *delimiter)).max_by_key(|(rows, _)| *rows);
     best.filter(|(rows, _)| *rows > 0).map(|(_, delimiter)| delimiter)
+}
+
+/// The error for a file in which no cell is a time. Names the settings for serial dates, if a column may have them.
+pub(super) fn without_times(head: &[u8]) -> LineError {
+    let serial_dates = || {
+        let delimiter = delimiter_of(head, &notation::is_serial_date)?;
+        let table = Sheet::read(head, delimiter, &notation::is_serial_date).ok()?;
+        let index = *table.columns_of(notation::is_serial_date).first()?;
+        table.unread_time(index, notation::is_serial_date)
+    };
+    serial_dates().unwrap_or_else(|| (1, NO_TIMES.to_owned()))
 }
 
 impl Sheet {
@@ -129,16 +141,36 @@ impl Sheet {
             .or_else(|| names.iter().position(|it| simplified_name(it) == simplified_name(name)))
     }
 
+    /// The error for the first cell of a column that passes the test, with the settings that read the cell.
+    fn unread_time(&self, index: usize, test: impl Fn(&str) -> bool) -> Option<LineError> {
+        let row = self.rows.iter().find(|row| test(&row.cells[index]))?;
+        let cell = &row.cells[index];
+        let name = self.header.as_ref().map_or("ts", |names| names[index].as_str());
+        let repair = notation::repair(cell, &[name.to_owned()])?;
+        Some((row.line, format!("{cell:?} in column {} is not read as a time. {repair}", index + 1)))
+    }
+
+    /// Whether one `input.time.format` with a month's name reads the date and the time of day in all cells of a column.
+    pub(super) fn has_month_format(&self, index: usize) -> bool {
+        let cells = Vec::from_iter(self.column(index));
+        let Some(format) = notation::common_format(&cells) else { return false };
+        format.has_time_of_day() && cells.iter().all(|cell| format.to_iso(cell).is_some())
+    }
+
     /// Converts a column to ISO 8601 or Unix times. A date takes its time of day from the only column that has one.
     pub(super) fn normalize_times(&mut self, index: usize) -> Result<(), LineError> {
-        let is_date = |cell: &str| DateCell::of(cell).is_some_and(|date| date.time.is_empty());
+        let is_utc = |cell: &str| cell.ends_with("UTC") && DateCell::of(cell).is_some();
+        if let Some(error) = self.unread_time(index, |cell| notation::has_abbreviation(cell) && !is_utc(cell)) {
+            return Err(error);
+        }
         let is_clock = |cell: &str| {
             cell.split_once(':').is_some_and(|(hour, _)| hour.parse::<u8>().is_ok()) && cell.matches(':').count() <= 3
         };
-        let clocks = if self.columns_of(is_date).contains(&index) { self.columns_of(is_clock) } else { Vec::new() };
+        let clocks =
+            if self.columns_of(is_date_only).contains(&index) { self.columns_of(is_clock) } else { Vec::new() };
         for row in &mut self.rows {
             match clocks[..] {
-                [clock] if is_date(&row.cells[index]) && is_clock(&row.cells[clock]) => {
+                [clock] if is_date_only(&row.cells[index]) && is_clock(&row.cells[clock]) => {
                     let time = std::mem::take(&mut row.cells[clock]);
                     row.cells[index] = format!("{} {time}", row.cells[index]);
                 }
@@ -160,7 +192,7 @@ impl Sheet {
             _ if cell.parse::<jiff::Timestamp>().is_ok() => Ok(cell.to_owned()),
             Some(date) => date.to_iso(is_day_first),
             None if is_epoch(cell) => Ok(cell.replace(',', ".")),
-            None => Err("is not a time"),
+            None => notation::format_of(cell).and_then(|format| format.to_iso(cell)).ok_or("is not a time"),
         })
     }
 

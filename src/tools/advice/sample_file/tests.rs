@@ -22,6 +22,8 @@ fn a_table_gives_the_same_record_however_it_is_saved() {
         "2024-03-15T13:00:00Z,1234.5",
         "Time,Date,device,value\n14:00,2024-03-15,pump,1234.5\n",
         "1710507600000\t1234.5\n",
+        "time,value\n15-Mar-24 02:00:00 PM,1234.5\n",
+        "Date;Time;value\nMarch 15, 2024;14:00;1234,5\n",
         "pump,1710507600000,1234.5\n",
         "\"Time\",\"Flow\",\"Sensor\"\r\n\"3/15/2024 2:00 PM\",\"1,234.50\",\"pump\"\r\n",
         "sep=;\nExport;16.03.2024;\n;;\nDatum;Zeit;Wert\n15.03.2024;14:00;1.234,5\n;;\nSumme;;1.234,5\n",
@@ -83,4 +85,16 @@ fn numbers_among_text_are_converted() {
     let text = "ts;value\n1710507600;n/a\n1710507601;n/a\n1710507602;1.234\n1710507603;987,5\n";
     let found = values("", text).unwrap();
     assert!(found[2].ends_with(":1234}") && found[3].ends_with(":987.5}"), "{found:?}");
+}
+
+#[test]
+fn a_serial_date_or_an_abbreviation_is_refused_with_the_expression_that_reads_it() {
+    for (cell, wanted) in [
+        ("44622.5005", r#"expression = 'math.round((double(body["time"]) - 25569.0) * 86400.0)'"#),
+        ("2022-03-02 12:00:43 CET", r#"expression = 'body["time"].replace(" CET", "+01:00")"#),
+        ("02-Mar-22 12:00:43 PM EST", r#"format = "%d-%b-%y %I:%M:%S %p%:z""#),
+    ] {
+        let error = values("", &format!("time,value\n{cell},1\n")).unwrap_err();
+        assert!(error.contains("line 2: ") && error.contains(wanted), "{error}");
+    }
 }
