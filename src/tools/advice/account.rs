@@ -1,7 +1,6 @@
 //! Says what the settings make of a sample, for `hotspare try` and `config init`.
 
 mod counters;
-mod restarts;
 mod silence;
 
 use std::collections::BTreeSet;

@@ -47,6 +47,17 @@ fn an_export_that_is_sorted_by_metric_needs_its_own_time() {
 }
 
 #[test]
+fn a_date_with_a_month_name_is_the_last_choice_for_the_time_of_a_table() {
+    for time in ["2022-03-02 10:00:00", "1646215200"] {
+        let file = format!("Date,Taken,device,value\n02-Mar-22,{time},a,1\n");
+        let (_, out, err) = tried("", &file, "--explain");
+        assert!(out.contains("time 1646215200000 from"), "{out}{err}");
+    }
+    let (_, out, err) = tried("", "installed,device,value\n02-Mar-19,a,1\n02-Mar-19,a,2\n", "");
+    assert!(err.contains("no column holds times"), "{out}{err}");
+}
+
+#[test]
 fn the_zone_of_a_table_with_local_times_is_not_called_useless() {
     let file = "ts,device_id,value\n2024-03-14 10:15:00,a,1\n2024-03-14 11:15:00,a,2\n";
     let (_, _, err) = tried("input.time.zone = 'Europe/Berlin'", file, "");

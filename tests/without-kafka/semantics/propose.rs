@@ -63,6 +63,33 @@ fn dates_with_a_month_name_get_their_format() {
 }
 
 #[test]
+fn a_date_with_a_month_name_displaces_no_other_time() {
+    for (file, pointer) in [
+        ("Date,Timestamp UTC,device,temp\n02-Mar-22,2022-03-02 10:00:00,a,1\n", "/Timestamp UTC"),
+        ("Date,Epoch,device,temp\n02-Mar-22,1646215200,a,1\n", "/Epoch"),
+        (r#"{"device":"a","time":"02 Mar 2022 11:00","epoch":1646215200,"temp":1}"#, "/epoch"),
+    ] {
+        let text = proposed(file);
+        assert!(text.contains(&format!("[input.time]\npointer = \"{pointer}\"")), "{text}");
+        assert!(super::explained(&text, file).contains("time 1646215200000 from"), "{text}");
+    }
+}
+
+#[test]
+fn a_date_with_a_month_name_that_changes_for_no_device_is_not_the_time() {
+    let line = |(device, day): (&str, u8)| {
+        format!("{{\"device\":\"{device}\",\"build_date\":\"Mar {day} 2021 12:00:43\",\"temp\":1}}\n")
+    };
+    let builds = [("a", 12), ("b", 13), ("a", 12), ("b", 13)].map(line).concat();
+    for file in [builds.as_str(), "installed,device,temp\n02-Mar-19,a,1\n02-Mar-19,a,2\n"] {
+        let text = proposed(file);
+        assert!(text.contains("[input.time]\nfrom = \"record\""), "{text}");
+    }
+    let text = proposed(&[("a", 12), ("a", 13)].map(line).concat());
+    assert!(text.contains("[input.time]\npointer = \"/build_date\""), "{text}");
+}
+
+#[test]
 fn the_expression_that_is_advised_for_a_serial_date_or_an_abbreviation_reads_it() {
     for (time, others) in [
         ("44622.5005", "unit = 's'\nlocal = true\nzone = 'Europe/Berlin'"),

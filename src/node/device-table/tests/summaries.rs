@@ -73,7 +73,7 @@ fn the_notes_name_the_devices_that_a_change_misses_mutes_or_moves() {
 fn removal_is_not_advised_for_the_row_of_a_reporting_device() {
     let first = "serial,limit\n007,-18\n008,-18\nsold,-18\n";
     assert!(applied(&[first, "serial,limit\n007,-18\n008,-18\nnew,-18\n"], false).unwrap().advises_removal());
-    let damaged = "serial,limit\n007,-18\n8,-18\nsold,-18\n";
+    let damaged = "serial,limit\n007,-18\n00B,-18\nsold,-18\n";
     for files in [&[first, damaged][..], &[first, damaged, damaged]] {
         let summary = applied(files, false).unwrap();
         assert!(!summary.advises_removal());

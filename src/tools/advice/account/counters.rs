@@ -1,12 +1,13 @@
 //! Counts the restarts in a sample, and finds series with `increase` that are not exactly one counter.
 
+mod restarts;
+
 use std::collections::BTreeMap;
 
 use hotspare_readings::checks::Advice;
 use hotspare_windows::aggregates::{CounterKind, Meter, OrderedSettings, Point, SCHEDULE_TOLERANCE_MS, Totals};
 use hotspare_windows::settings::Settings;
 
-use super::restarts;
 use crate::review::{Review, Row};
 
 /// This many counters of a device are compared with each other.
@@ -16,11 +17,11 @@ const MOVES_MIN: u64 = 10;
 /// The search for interleaved counters gives up beyond this many.
 const INTERLEAVED_MAX: usize = 256;
 
-pub(super) struct Counter<'a> {
-    pub(super) device: &'a str,
-    pub(super) metric: &'a str,
-    pub(super) points: Vec<Point>,
-    pub(super) ordered: OrderedSettings,
+struct Counter<'a> {
+    device: &'a str,
+    metric: &'a str,
+    points: Vec<Point>,
+    ordered: OrderedSettings,
 }
 
 fn counters<'a>(review: &'a Review, settings: &Settings) -> impl Iterator<Item = Counter<'a>> {

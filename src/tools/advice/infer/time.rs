@@ -1,14 +1,16 @@
 //! Infers the time field, its unit and its zone.
 
+use std::collections::BTreeMap;
+
 use hotspare_readings::timestamp;
 use hotspare_readings::timestamp::TimeError;
 use hotspare_readings::{TimeUnit, notation, number};
 use jiff::tz::TimeZone;
 
 use super::field::{Field, Fields, has_word, is_within, last_token, normalized, position, text_of, tokens};
-use super::names;
 use super::structure::{Body, Part, View};
 use super::zone::{self, Zone};
+use super::{device, names};
 
 /// Names of time fields, most reliable first.
 const TIME_NAMES: &str = "\
@@ -128,19 +130,24 @@ struct Candidate<'f> {
     field: &'f Field,
     fields: &'f Fields,
     stats: TimeStats,
+    /// Whether the field holds times only if dates with a month's name count.
+    needs_month_names: bool,
     /// The sort key among possible time fields. A lower rank means higher confidence.
     rank: (bool, usize, bool, usize),
 }
 
 /// Looks for the time in the body, then in the document, and falls back to the Kafka timestamp. Prefers fields at
-/// or below the pointer `within`.
+/// or below the pointer `within`. A date with a month's name is the last choice, because it is often a rounded or local copy.
 pub(super) fn of_json(view: &View<'_>, within: &str) -> Time {
     let mut all = candidates(view, Part::Body, &view.body, within);
-    if all.is_empty() {
+    if all.iter().all(|candidate| candidate.needs_month_names) {
         all.extend(view.document.iter().flat_map(|document| candidates(view, Part::Document, document, "")));
     }
     all.into_iter()
-        .min_by_key(|candidate| (!is_within(candidate.pointer, within), candidate.rank))
+        .min_by_key(|candidate| {
+            let is_in_document = candidate.from != Part::Body;
+            (candidate.needs_month_names, is_in_document, !is_within(candidate.pointer, within), candidate.rank)
+        })
         .map_or_else(|| of_record(view), |best| of_candidate(view, &best))
 }
 
@@ -200,14 +207,39 @@ fn candidates<'f>(view: &View<'_>, from: Part, fields: &'f Fields, within: &str)
         if format.is_some() && rank > UNKNOWN_RANK && field.texts.len() == 1 && field.present > 1 {
             return None;
         }
+        let with_month = field.texts.iter().filter(|(text, _)| notation::format_of(text.trim()).is_some());
+        let month_names: usize = with_month.map(|(_, count)| *count).sum();
+        let needs_month_names = stats.times.saturating_sub(month_names) * 2 <= texts;
+        if needs_month_names && is_constant(view, from, pointer) {
+            return None;
+        }
         let is_metadata = field.is_in_array || names::is_about_message(pointer);
         let is_date_only = format.is_some_and(|format| !format.has_time_of_day());
         let rank = if is_metadata || is_date_only { rank + METADATA_RANK } else { rank };
         let is_outside = names::container(pointer) == names::Container::Nothing;
         let rank = (is_near == Some(false), rank, is_outside, tokens(pointer).len());
-        Some(Candidate { from, pointer, field, fields, stats, rank })
+        Some(Candidate { from, pointer, field, fields, stats, needs_month_names, rank })
     };
     fields.in_order().into_iter().filter_map(of).collect()
+}
+
+/// Whether some device has several records, and the field changes for no device.
+fn is_constant(view: &View<'_>, from: Part, pointer: &str) -> bool {
+    let device = device::of_json(view);
+    let part = if device.from == "body" { Part::Body } else { Part::Document };
+    let mut firsts = BTreeMap::new();
+    let mut is_repeated = false;
+    for body in &view.bodies {
+        let Some(value) = body.at(from, pointer) else { continue };
+        let key = if device.from == "key" { body.record.key.as_deref() } else { None };
+        let name = Vec::from_iter(device.pointers.iter().map(|at| body.at(part, at).map(|name| name.to_string())));
+        let (first_value, first_record) = *firsts.entry((key, name)).or_insert((value, body.record_index));
+        if first_value != value {
+            return false;
+        }
+        is_repeated |= first_record != body.record_index;
+    }
+    is_repeated
 }
 
 /// Whether most times are near their Kafka timestamps. `None` if the sample has no timestamps.

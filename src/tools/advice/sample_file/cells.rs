@@ -27,6 +27,11 @@ pub(super) fn is_date_only(cell: &str) -> bool {
     }
 }
 
+/// Whether the cell looks like a time of day without a date.
+pub(super) fn is_clock(cell: &str) -> bool {
+    cell.split_once(':').is_some_and(|(hour, _)| hour.parse::<u8>().is_ok()) && cell.matches(':').count() <= 3
+}
+
 /// Parses a time of day with 24 or 12 hours.
 fn clock(text: &str) -> Option<Time> {
     let text = text.replace(',', ".").replace(char::is_whitespace, "");

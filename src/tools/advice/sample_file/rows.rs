@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use hotspare_device_table::spreadsheet::is_number;
+use hotspare_readings::notation;
 use hotspare_windows::settings::{Format, InputSection};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::Value;
 
-use super::cells::{is_date, is_epoch};
+use super::cells::{DateCell, is_date, is_epoch};
 use super::table::{LineError, NO_TIMES, Sheet};
 use super::target::Target;
 use crate::shape::{Shape, put_value};
@@ -122,8 +123,12 @@ impl Columns {
     fn find_time(table: &mut Sheet, target: Option<Target<'_>>, must_be_unique: bool) -> Result<usize, LineError> {
         let configured = target.and_then(|target| target.input.time.pointer.as_deref()).map(name_of);
         let has_format = |cell: &str| target.is_some_and(|target| target.settings.input().has_time_format_of(cell));
-        let dates = table.columns_of(|cell| has_format(cell) || is_date(cell));
+        let mut dates = table.columns_of(|cell| has_format(cell) || DateCell::of(cell).is_some());
         let epochs = table.columns_of(is_epoch);
+        // A date with a month's name is the last choice, because it is often a rounded or local copy.
+        if dates.is_empty() && epochs.is_empty() {
+            dates = table.columns_of(|cell| has_format(cell) || is_date(cell));
+        }
         let mut named = configured.as_deref().into_iter().chain(TIME_NAMES).filter_map(|name| table.named(name));
         let named = named.find(|index| dates.contains(index) || epochs.contains(index));
         let time = match (named, &(if dates.is_empty() { epochs } else { dates })[..]) {
@@ -142,6 +147,10 @@ impl Columns {
     fn find(table: &mut Sheet, target: Option<Target<'_>>, must_be_unique: bool) -> Result<Self, LineError> {
         let input = target.map(|target| target.input);
         let has_column = input.is_none_or(|input| input.time.expression.is_none());
+        let is_guess = input.is_some_and(|input| {
+            input.time.from != "record" && input.time.pointer.is_none() && input.time.format.is_none()
+        });
+        let guesses = if is_guess { table.columns_of(notation::has_month_name) } else { Vec::new() };
         let time = has_column.then(|| Self::find_time(table, target, must_be_unique)).transpose()?;
         let configured = input.and_then(|input| input.device.pointer.as_deref()).map(name_of);
         let device = configured.as_deref().into_iter().chain(DEVICE_NAMES).find_map(|name| table.named(name));
@@ -150,7 +159,12 @@ impl Columns {
         numbers.retain(|index| Some(*index) != time && Some(*index) != device);
         let is_time = |cell: &str| is_date(cell) || target.is_some_and(|it| it.may_read_time(cell));
         let texts = || table.columns_of(|cell| !is_value(cell) && !is_time(cell));
-        Ok(Self { time, devices: device.map_or_else(texts, |index| vec![index]), numbers })
+        let devices = device.map_or_else(texts, |index| vec![index]);
+        // Such a date may be that of a firmware's build or of the installation.
+        if time.is_some_and(|index| guesses.contains(&index) && table.is_constant(index, &devices)) {
+            return Err((1, NO_TIMES.to_owned()));
+        }
+        Ok(Self { time, devices, numbers })
     }
 
     /// The columns that have a number, except for the time and what may be the device.

@@ -1,12 +1,13 @@
 //! Finds the header and the data rows of a CSV file, and normalizes its dates and numbers.
 
+use std::collections::BTreeMap;
 use std::io::Read;
 
 use hotspare_device_table::spreadsheet::{self, is_number, trimmed};
 use hotspare_readings::notation;
 use hotspare_windows::devices::simplified_name;
 
-use super::cells::{DateCell, is_date_only, is_epoch};
+use super::cells::{DateCell, is_clock, is_date_only, is_epoch};
 
 pub(super) const NO_TIMES: &str = "no column holds times. Write times as 2024-03-05 10:00:00, or as Unix times with all \
     their digits, and separate the columns with commas, semicolons or tabs";
@@ -150,11 +151,25 @@ impl Sheet {
         Some((row.line, format!("{cell:?} in column {} is not read as a time. {repair}", index + 1)))
     }
 
-    /// Whether one `input.time.format` with a month's name reads the date and the time of day in all cells of a column.
+    /// Whether one `input.time.format` with a month's name reads all cells of a column, and needs no time of day from another.
     pub(super) fn has_month_format(&self, index: usize) -> bool {
         let cells = Vec::from_iter(self.column(index));
         let Some(format) = notation::common_format(&cells) else { return false };
-        format.has_time_of_day() && cells.iter().all(|cell| format.to_iso(cell).is_some())
+        let is_complete = format.has_time_of_day() || self.columns_of(is_clock).is_empty();
+        is_complete && cells.iter().all(|cell| format.to_iso(cell).is_some())
+    }
+
+    /// Whether some device has several rows, and the column changes for no device. The columns `devices` name the device.
+    pub(super) fn is_constant(&self, index: usize, devices: &[usize]) -> bool {
+        let mut firsts = BTreeMap::new();
+        for row in &self.rows {
+            let device = Vec::from_iter(devices.iter().map(|column| row.cells[*column].as_str()));
+            let cell = row.cells[index].as_str();
+            if *firsts.entry(device).or_insert(cell) != cell {
+                return false;
+            }
+        }
+        firsts.len() < self.rows.len()
     }
 
     /// Converts a column to ISO 8601 or Unix times. A date takes its time of day from the only column that has one.
@@ -163,9 +178,6 @@ impl Sheet {
         if let Some(error) = self.unread_time(index, |cell| notation::has_abbreviation(cell) && !is_utc(cell)) {
             return Err(error);
         }
-        let is_clock = |cell: &str| {
-            cell.split_once(':').is_some_and(|(hour, _)| hour.parse::<u8>().is_ok()) && cell.matches(':').count() <= 3
-        };
         let clocks =
             if self.columns_of(is_date_only).contains(&index) { self.columns_of(is_clock) } else { Vec::new() };
         for row in &mut self.rows {

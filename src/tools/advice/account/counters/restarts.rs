@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hotspare_types::WallTime;
 use hotspare_windows::aggregates::{CounterKind, Meter, OrderedSettings, Point, Totals};
 
-use super::counters::Counter;
+use super::Counter;
 
 /// A fall that leaves more than this share of the value looks like a dip.
 const NEAR_SHARE: f64 = 0.9;
@@ -62,7 +62,8 @@ fn is_doubtful(from: f64, to: f64, later: &[Point]) -> bool {
     if to <= 0.0 {
         return false;
     }
-    let falls_again = later.first().is_some_and(|next| next.value < to);
+    // A fall to 0 is the end of a short job.
+    let falls_again = later.first().is_some_and(|next| next.value > 0.0 && next.value < to);
     // After a clock was set back, the readings of two rising runs take turns.
     let alternates = matches!(later, [high, low, ..] if high.value > from && (to..from).contains(&low.value));
     to > NEAR_SHARE * from || falls_again || alternates
