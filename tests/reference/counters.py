@@ -119,11 +119,14 @@ class Counter:
         self.restarted_ms: int | None = None
         self.top_rate = 0.0
         self.fall: Fall | None = None
+        self.rejected: list[tuple[Level, Fraction, Point]] = []  # the level and the total before each, and its point
         self.booked = self.total, self.restarts  # without what a fall withholds
 
     def read(self, point: Point, following: Point | None) -> tuple[Fraction, int]:
         """The increase and the restarts that the point books."""
         total, restarts = self.booked
+        if self.rule.kind != "never_restarts":
+            self.rejected = []
         if self.rule.kind == "restarts_on_fall":
             point = Point(point.time_ms, max(point.value, 0.0))
             self._judge_restarting(point, following)
@@ -162,7 +165,35 @@ class Counter:
             self._take_back(self.fall)
         self.fall = None
         self._correct(point)
-        self._book("skip" if point.value < self.level.at.value else self._rise(point, following), point)
+        if self._resume(point, following):
+            return
+        verdict = "skip" if point.value < self.level.at.value else self._rise(point, following)
+        if verdict == "drop" and self.has_limit:
+            self.rejected = [*self.rejected[-15:], (self.level, self.total, point)]
+        self._book(verdict, point)
+
+    def _resume(self, point: Point, following: Point | None) -> bool:
+        level = self.level.at.value
+        self.rejected = [(replace(old, skipped=old.skipped + 1), total, high) for old, total, high in self.rejected if high.value <= level]
+        if following and following.value >= level:
+            return False
+        for index, (old, total, high) in reversed(list(enumerate(self.rejected))):
+            rise, unbooked, hidden_ms = point.value - old.at.value, point.value - level, between(self.level.at, point)
+            for other, _, other_high in self.rejected[index:]:
+                unbooked += other_high.value - other.at.value
+                hidden_ms += between(other.at, other_high)
+            by_step = (self.rule.max_step or 0) * (self.level.skipped + 1 + len(self.rejected[index:]))
+            by_rate = (self.rule.max_rate or 0) * hidden_ms / self.rule.max_rate_per_ms
+            fits = level <= high.value or (rise > 0 and (not self.has_limit or unbooked <= max(by_step, by_rate)))
+            if fits and 0 <= rise < high.value - point.value and not self._is_too_large(rise, point, old):
+                if unbooked >= 0:
+                    self.total = total + Fraction(point.value) - Fraction(old.at.value)
+                for earlier, (other, other_total, other_high) in enumerate(self.rejected[:index]):
+                    ignored = self.total - (total + Fraction(point.value) - Fraction(old.at.value))
+                    self.rejected[earlier] = other, other_total + ignored, other_high
+                self.level, self.jump, self.rejected = replace(self.level, at=point, skipped=0), None, self.rejected[:index]
+                return True
+        return False
 
     def _take_back(self, fall: Fall) -> None:
         self.level = replace(fall.level, skipped=fall.level.skipped + fall.readings)
@@ -254,9 +285,10 @@ class Counter:
             self.jump = Jump("drop", level, self.total, self.restarts)
             self.level = replace(level, at=Point(level.at.time_ms, self.last))
 
-    def _is_too_large(self, amount: float, point: Point) -> bool:
-        by_step = (self.rule.max_step or 0) * (self.level.skipped + 1)
-        by_rate = (self.rule.max_rate or 0) * between(self.level.at, point) / self.rule.max_rate_per_ms
+    def _is_too_large(self, amount: float, point: Point, level: Level | None = None) -> bool:
+        level = level or self.level
+        by_step = (self.rule.max_step or 0) * (level.skipped + 1)
+        by_rate = (self.rule.max_rate or 0) * between(level.at, point) / self.rule.max_rate_per_ms
         return self.has_limit and amount > max(by_step, by_rate)
 
     def _is_implausible(self, point: Point, following: Point | None) -> bool:

@@ -223,3 +223,26 @@ fn a_lifetime_total_that_stays_low_for_a_day_is_named_until_it_returns() {
         }
     }
 }
+
+const LIMITED: &str = "never_restarts = ['value']\nmax_rate = 60";
+
+#[test]
+fn counting_resumes_after_a_misread_digit_however_long_it_lasts() {
+    let truth = Vec::from_iter((0..40).map(|step| 1000 + 10 * step));
+    for errors in [&[8000; 7][..], &[8000; 20], &[&[8000; 7][..], &[90_000; 7]].concat()] {
+        let error_at = |step: usize| step.checked_sub(4).and_then(|index| errors.get(index)).unwrap_or(&0);
+        let sent = Vec::from_iter(truth.iter().enumerate().map(|(step, total)| total + error_at(step)));
+        let [found, wanted] = [&sent, &truth].map(|values| increases(values, LIMITED));
+        assert_eq!((found.iter().sum::<f64>(), found.last()), (wanted.iter().sum(), wanted.last()), "{sent:?}");
+        assert_eq!(increases_under(PREVIOUS_RULES_VERSION, &sent, LIMITED).last(), Some(&0.0));
+    }
+}
+
+#[test]
+fn a_higher_meter_counts_as_before_although_it_dips_or_sends_a_zero() {
+    for glitch in [&[0; 4][..], &[49_990; 4], &[1_100], &[1_030; 2], &[1_300; 2]] {
+        let mut sent = Vec::from_iter((0..40).map(|step| if step < 4 { 1000 } else { 50_000 } + 10 * step));
+        sent[20..20 + glitch.len()].copy_from_slice(glitch);
+        assert_eq!(increases(&sent, LIMITED), increases_under(PREVIOUS_RULES_VERSION, &sent, LIMITED), "{glitch:?}");
+    }
+}

@@ -85,6 +85,8 @@ pub(crate) struct Settings {
     pub(super) falls_back: bool,
     /// The index of the window definition at whose starts the counter restarts.
     pub(super) schedule: Option<u8>,
+    /// Whether a counter that never restarts can return below a total that a limit has rejected.
+    pub(super) remembers_rejections: bool,
 }
 
 impl Settings {
@@ -183,6 +185,7 @@ impl IncreaseSection {
             wrap_at: self.wrap_at,
             both_ways: self.both_ways,
             has_restarts: self.restarts,
+            remembers_rejections: true,
         };
         Some(PerMetric { settings, metrics: self.metrics.clone() })
     }
@@ -199,6 +202,7 @@ impl PerMetric<Settings> {
             has_restarts,
             falls_back,
             schedule,
+            remembers_rejections: _,
             kind: _,
         } = self.settings;
         let bits = |number: Option<f64>| number.map_or(0, |number| number.to_bits().cast_signed());

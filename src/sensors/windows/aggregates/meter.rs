@@ -95,6 +95,9 @@ impl Meter {
             return None;
         };
         let low_since_ms = state.low_since_ms.take();
+        if settings.kind != Some(CounterKind::NeverRestarts) {
+            state.rejections.clear();
+        }
         match settings.kind {
             Some(CounterKind::RestartsOnFall) => {
                 return state.judge_restarting(point, next, last_restart, totals, settings);

@@ -43,6 +43,11 @@ impl OrderedSettings {
         Self { increase: self.increase.map(|increase| increase.of_kind(kind)), ..self }
     }
 
+    #[inline]
+    pub(crate) fn use_previous_rules(&mut self) {
+        self.increase.iter_mut().for_each(|increase| increase.remembers_rejections = false);
+    }
+
     pub(crate) fn missing_ends_hold(&self) -> bool {
         self.mean.is_some_and(|mean| mean.missing_ends_hold)
     }

@@ -22,6 +22,15 @@ pub(super) struct MeterState {
     pub(super) fall: Option<Box<Fall>>,
     /// With `never_restarts`, the first of the latest readings that are all below the level.
     pub(super) low_since_ms: Option<i64>,
+    /// With `never_restarts`, the latest rises that a limit has rejected, oldest first.
+    pub(super) rejections: Vec<Rejection>,
+}
+
+/// A rise that was above the limit. It may have been a new meter, or a misread digit.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Rejection {
+    pub(super) before: Level,
+    pub(super) point: Point,
 }
 
 /// A recent fall of the level, which may turn out to be a glitch of several readings.
@@ -77,6 +86,8 @@ const TOP_RATE: u8 = 6;
 const FALL: u8 = 7;
 /// From format level 9 on.
 const LOW: u8 = 8;
+/// From format level 10 on. It repeats.
+const REJECTION: u8 = 9;
 
 impl Meter {
     pub(crate) fn starting_at(point: Point) -> Self {
@@ -89,11 +100,13 @@ impl Meter {
             top_rate: 0.0,
             fall: None,
             low_since_ms: None,
+            rejections: Vec::new(),
         }))
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let Some(MeterState { level, last, jump, restarted_ms, top_rate, fall, low_since_ms }) = &self.0 else {
+        let Some(MeterState { level, last, jump, restarted_ms, top_rate, fall, low_since_ms, rejections }) = &self.0
+        else {
             return out.push(EMPTY);
         };
         if let Some(restarted_ms) = restarted_ms {
@@ -111,6 +124,12 @@ impl Meter {
         if let Some(low_since_ms) = low_since_ms {
             out.push(LOW);
             write_signed(out, *low_since_ms);
+        }
+        for Rejection { before, point } in rejections {
+            out.push(REJECTION);
+            before.encode(out);
+            write_signed(out, point.time_ms);
+            write_f64(out, point.value);
         }
         out.push(jump.map_or(NO_JUMP, |jump| jump.kind as u8));
         level.encode(out);
@@ -145,6 +164,12 @@ impl Meter {
             low_since_ms = Some(reader.signed()?);
             tag = reader.byte()?;
         }
+        let mut rejections = Vec::new();
+        while tag == REJECTION {
+            let before = Level::decode(reader)?;
+            rejections.push(Rejection { before, point: Point { time_ms: reader.signed()?, value: reader.double()? } });
+            tag = reader.byte()?;
+        }
         let level = Level::decode(reader)?;
         let last = if level.skipped > 0 { reader.double()? } else { level.point.value };
         let mut jump = None;
@@ -153,7 +178,7 @@ impl Meter {
             let (before, base) = (Level::decode(reader)?, reader.double()?);
             jump = Some(Jump { before, base, kind, moves: reader.byte().filter(|moves| *moves < u8::MAX)? });
         }
-        Some(Self(Some(MeterState { level, last, jump, restarted_ms, top_rate, fall, low_since_ms })))
+        Some(Self(Some(MeterState { level, last, jump, restarted_ms, top_rate, fall, low_since_ms, rejections })))
     }
 }
 

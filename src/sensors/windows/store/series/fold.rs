@@ -32,7 +32,11 @@ impl<'a> Fold<'a> {
         if !aggregates.has_timelines() {
             return None;
         }
-        Some(Self { definition, settings: aggregates.ordered(metric)? })
+        let mut settings = aggregates.ordered(metric)?;
+        if !definition.settings.has_current_rules() {
+            settings.use_previous_rules();
+        }
+        Some(Self { definition, settings })
     }
 
     pub(crate) fn state(self, series: &Series) -> FoldState {
