@@ -30,6 +30,8 @@ class AlarmRule:
     summary: str | None = None
     texts: tuple[str | None, ...] = ()  # of its conditions
     latest: tuple[str, ...] = ()  # the metrics that it reads as `latest`, in order
+    awaited: tuple[str, ...] = ()  # those that it does not test with has()
+    ages: dict[str, int] = field(default_factory=dict)  # by metric; "" is that of a series
 
     def kind(self) -> str | int:
         if self.definition is not None:
@@ -87,13 +89,21 @@ def _read_conditions(rule: AlarmRule, table: Table, known: set[str], windows: li
     names = {*rule.raises.names, *(rule.clears.names if rule.clears else [])}
     of_latest = {name for name in names if name.startswith("latest.")}
     rule.latest = tuple(sorted((name.removeprefix("latest.") for name in of_latest), key=str.encode))
+    tested = rule.raises.tested | (rule.clears.tested if rule.clears else set())
+    rule.awaited = tuple(metric for metric in rule.latest if f"latest.{metric}" not in tested)
+    if isinstance(table.content.get("max_age"), dict):
+        ages = table.table("max_age")
+        rule.ages = {metric: age_ms for metric in rule.latest if (age_ms := ages.duration(metric, None))}
+        ages.finish()
+    elif age_ms := table.duration("max_age", None):
+        rule.ages = dict.fromkeys(rule.latest or [""], age_ms)
     names -= of_latest
     if rule.latest and (rule.metrics or any(name.split(".")[0] in ("value", "metric", "previous", "window") for name in names)):
         table.refuse("a rule with latest cannot have metrics, or use value, metric, previous or window")
     if not names <= known:
         table.refuse(f"unknown: {', '.join(sorted(names - known))}")
     if any(name.startswith("window.") for name in names):
-        if names & OF_READING:
-            table.refuse("a rule cannot use both window and the variables of a reading")
+        if names & OF_READING or rule.ages:
+            table.refuse("a rule cannot use both window and the variables of a reading, or max_age")
         window_names = [window.name for window in windows]
         rule.definition = window_names.index(table.take("window", window_names[0] if len(windows) == 1 else None, window_names))

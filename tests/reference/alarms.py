@@ -1,6 +1,6 @@
 """The alarms of one partition (docs/reference/semantics.md, sections 11 and 12), without history, resets, releases and set-backs."""
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import NamedTuple
@@ -14,6 +14,13 @@ from device_table import Rows
 from latest import Latest, steps
 from order import FOLLOWED, Labels, Seen, Unfollowed
 from outages import wait_end
+
+
+class Ageing(NamedTuple):
+    metric: str
+    end_ms: int
+    valid_until_ms: int  # by the device's time
+    due_ms: int  # by log time
 
 
 class Open(NamedTuple):
@@ -42,17 +49,34 @@ class Subject:
     admitted: dict[str, int] = field(default_factory=dict)  # since when a rule on silence applies again, until the next sign of life
     latest: Latest | None = None
     paces: dict[str, tuple[int, int]] = field(default_factory=dict)  # the time and the arrival, for each duration on latest values
+    expired: dict[tuple[str, str], float] = field(default_factory=dict)  # when it was withdrawn, by rule and metric ("" for a series)
 
     def newest(self, rule: AlarmRule) -> Seen | None:
+        if self.lacks_grounds(rule) or not all(map(self.value, rule.awaited)):
+            return None
         if rule.latest:
             return self.latest.newest(rule.latest) if self.latest else None
         return self.followed
+
+    def value(self, metric: str) -> Seen | None:
+        if not metric:
+            return self.followed
+        return self.latest.values.get(metric) if self.latest else None
+
+    def newest_value(self, rule: AlarmRule) -> Seen | None:
+        return self.latest.newest(rule.latest) if self.latest else None
+
+    def lacks_grounds(self, rule: AlarmRule) -> bool:
+        return any((rule.name, metric) in self.expired for metric in ("", *rule.awaited))
+
+    def renew(self, metrics: Container[str], time_ms: float = float("inf")) -> None:
+        self.expired = {mark: ms for mark, ms in self.expired.items() if mark[1] not in metrics or ms > time_ms}
 
     def labels_of(self, rule_name: str) -> Labels:
         return self.latest.labels.get(rule_name, self.labels) if self.latest else self.labels
 
     def held(self, rule: AlarmRule) -> dict[str, float]:
-        return {metric: self.latest.values[metric].value for metric in rule.latest} if self.latest else {}
+        return {name: seen.value for name in rule.latest if (seen := self.value(name)) and (rule.name, name) not in self.expired}
 
     def last_sign(self, kind: str = "any_record") -> int:
         return self.signs.get(kind, self.active_ms)
@@ -104,6 +128,64 @@ class Alarms:
             if (subject := self.subjects.get((device, metric))) and outcome != "duplicate":
                 self._hear(subject, reading)
 
+    def see_withdrawal(self, device: bytes, reading: Seen) -> None:
+        """A value that is listed as missing."""
+        if self._lets_expire(reading.metric):
+            self.noted.setdefault(device, []).append(reading)
+        if subject := self.subjects.get((device, reading.metric)):
+            self._withdraw(subject, "", reading)
+
+    def _lets_expire(self, metric: str) -> bool:
+        return any(metric in rule.ages for rule in self.config.alarms)
+
+    def _withdraw(self, subject: Subject, metric: str, reading: Seen) -> set[str]:
+        """Returns the rules that have lost a value."""
+        changed = set()
+        if (value := subject.value(metric)) and (reading.is_untimed or reading.time_ms >= value.time_ms):
+            for rule in self._rules(subject.metric):
+                if metric in rule.ages:
+                    self._expire_before(subject, rule, reading)
+                    if (rule.name, metric) not in subject.expired:
+                        self._expire(subject, rule, [Ageing(metric, reading.time_ms, 0, 0)])
+                        changed.add(rule.name)
+                    if not reading.is_untimed:
+                        subject.expired[rule.name, metric] = max(
+                            subject.expired[rule.name, metric], min(reading.time_ms, reading.arrival_ms)
+                        )
+        return changed
+
+    def _ageing(self, subject: Subject, rule: AlarmRule) -> Iterator[Ageing]:
+        for metric, age_ms in rule.ages.items():
+            if (value := subject.value(metric)) and (rule.name, metric) not in subject.expired:
+                due_ms = wait_end(self.outages, value.arrival_ms, age_ms)
+                valid_until_ms = value.time_ms + due_ms - value.arrival_ms
+                if newest := subject.newest_value(rule):
+                    rest_ms = max(valid_until_ms - newest.time_ms, 1)
+                    due_ms = min(due_ms, wait_end(self.outages, max(newest.arrival_ms, value.arrival_ms), rest_ms))
+                elif not subject.unfollowed.times:
+                    due_ms = wait_end(self.outages, subject.active_ms, age_ms)
+                yield Ageing(metric, value.time_ms + age_ms, valid_until_ms, due_ms)
+
+    def _expire_before(self, subject: Subject, rule: AlarmRule, reading: Seen) -> None:
+        while old := [it for it in self._ageing(subject, rule) if it.valid_until_ms < reading.time_ms]:
+            first_ms = min(it.valid_until_ms for it in old)
+            self._expire(subject, rule, [it for it in old if it.valid_until_ms == first_ms], reading.arrival_ms)
+
+    def _expire(self, subject: Subject, rule: AlarmRule, values: list[Ageing], judged_at_ms: int | None = None) -> None:
+        if not values:
+            return
+        end_ms = max(value.end_ms for value in values)
+        if rule.name in subject.durations and _duration_end(subject, rule) < end_ms:
+            self._complete_duration(subject, rule)
+        subject.expired |= {(rule.name, value.metric): float("-inf") for value in values}
+        if subject.lacks_grounds(rule):
+            self._clear(subject, rule.name, "expired", end_ms, None, subject.labels_of(rule.name))
+        elif judged_at_ms is not None and (newest := subject.newest(rule)):
+            self._judge_values(subject, rule, max(newest.time_ms, end_ms), judged_at_ms, condition_ms=max(newest.time_ms, end_ms))
+
+    def _expire_by(self, subject: Subject, rule: AlarmRule, now_ms: int) -> None:
+        self._expire(subject, rule, [it for it in self._ageing(subject, rule) if it.due_ms <= min(now_ms, self.held_ms)])
+
     def end_record(self) -> None:
         for device, readings in sorted(self.noted.items()):
             if subject := self.subjects.get((device, None)):
@@ -115,30 +197,51 @@ class Alarms:
         latest = subject.latest = subject.latest or Latest()
         rules = [rule for rule in self.config.alarms if rule.latest]
         changed: set[str] = set()
+        withdrawn_ms: list[int] = []
         for reading in step:
+            if reading.is_missing:
+                if lost := self._withdraw(subject, reading.metric, reading):
+                    changed |= lost
+                    withdrawn_ms.append(reading.time_ms)
+                continue
             running = [rule for rule in rules if rule.name in subject.durations]
-            step_ms, replaced = latest.follow(reading, bool(running))
+            step_ms, replaced = latest.follow(reading, bool(running) and not self._lets_expire(reading.metric))
             for rule in running:
-                subject.durations[rule.name] += step_ms
+                subject.durations[rule.name] += step_ms or 0
                 time_ms, arrival_ms = subject.paces[rule.name]
-                subject.paces[rule.name] = time_ms + step_ms, arrival_ms
-                if replaced.keys() & rule.latest and _duration_end(subject, rule) <= reading.time_ms:
-                    self._complete_duration(subject, rule)
+                subject.paces[rule.name] = time_ms + (step_ms or 0), arrival_ms
+            for rule in rules if replaced and step_ms is None else ():
+                if reading.metric in rule.latest:
+                    self._expire_before(subject, rule, replaced[reading.metric])
+            subject.renew(replaced.keys() - {reading.metric})
+            for rule in rules:
+                if replaced.keys() & rule.latest:
+                    changed.add(rule.name)
+                    if rule.name in subject.durations and _duration_end(subject, rule) <= reading.time_ms:
+                        self._complete_duration(subject, rule)
             latest.values |= replaced
-            changed |= replaced.keys()
+            subject.renew(replaced, reading.time_ms if step_ms is None else float("inf"))
             if replaced and reading.labels:
                 latest.labels |= {rule.name: reading.labels for rule in rules if reading.metric in rule.latest}
                 self._select(subject, subject.labels, reading.arrival_ms, absent_excludes=False)
         for rule in rules:
-            if changed.intersection(rule.latest) and (newest := subject.newest(rule)):
-                self._judge_values(subject, rule, newest.time_ms, step[0].arrival_ms)
+            if rule.name in changed and (last := subject.newest_value(rule)):
+                self._expire(subject, rule, [it for it in self._ageing(subject, rule) if it.valid_until_ms < last.time_ms])
+                if newest := subject.newest(rule):
+                    time_ms = max([newest.time_ms, *(withdrawn_ms if rule.ages else ())])
+                    self._judge_values(subject, rule, time_ms, step[0].arrival_ms, condition_ms=time_ms)
 
-    def _judge_values(self, subject: Subject, rule: AlarmRule, time_ms: int, now_ms: int, written_ms: int | None = None) -> None:
-        """Judges what the subject holds."""
+    def _judge_values(
+        self, subject: Subject, rule: AlarmRule, time_ms: int, now_ms: int, written_ms: int | None = None, condition_ms: int | None = None
+    ) -> None:
+        """Judges what the subject holds. `condition_ms` replaces the `time_ms` that the conditions read."""
         pace = subject.paces.get(rule.name) if rule.name in subject.durations else None
         value = subject.followed and subject.followed.value
-        self._judge(subject, rule, (time_ms, time_ms), value, subject.labels_of(rule.name), _held_variables(subject, rule), written_ms)
-        subject.paces[rule.name] = pace if pace and pace[0] >= time_ms else (time_ms, now_ms)
+        variables = _held_variables(subject, rule) | ({} if condition_ms is None else {"time_ms": condition_ms})
+        is_judged = rule.name in subject.open or self._selects(rule, subject, subject.labels_of(rule.name))
+        self._judge(subject, rule, (time_ms, time_ms), value, subject.labels_of(rule.name), variables, written_ms)
+        if is_judged:
+            subject.paces[rule.name] = pace if pace and pace[0] >= time_ms else (time_ms, now_ms)
 
     def _add(self, subject: Subject) -> Subject:
         """Returns the existing subject, if there is one."""
@@ -165,6 +268,7 @@ class Alarms:
         running = [rule.name for rule in rules if rule.kind() == "readings" and rule.name in subject.durations]
         has_labels = not reading.is_missing and (order in FOLLOWED or (previous and previous.time_ms == reading.time_ms))
         labels = reading.labels if has_labels else subject.labels
+        renewed_ms = float("inf") if order == "step" else reading.time_ms
         if labels != subject.labels:
             self._select(subject, labels, reading.arrival_ms, absent_excludes=False)
         if order != "repeated":
@@ -176,21 +280,24 @@ class Alarms:
             step_ms = reading.time_ms - reading.elapsed(previous) - previous.time_ms
             for name in subject.durations.keys() & running:
                 subject.durations[name] += step_ms
-            previous = previous._replace(time_ms=previous.time_ms + step_ms) if reading.elapsed(previous) else None
+            subject.followed = previous._replace(time_ms=previous.time_ms + step_ms)
+            previous = subject.followed if reading.elapsed(previous) else None
         elif previous and order == "stuck" and running:
             reading = reading._replace(arrival_ms=previous.arrival_ms)
         for rule in rules:
             if rule.kind() == "silence" and order != "repeated" and rule.name in subject.open:
                 if max(reading.arrival_ms - subject.durations.setdefault(rule.name, reading.arrival_ms), 0) >= rule.clear_for_ms:
                     self._clear(subject, rule.name, "sign_of_life", reading.time_ms, reading.value, labels)
-            elif rule.kind() == "readings" and order in FOLLOWED:
+            elif rule.kind() == "readings" and order in FOLLOWED and subject.expired.get((rule.name, ""), renewed_ms) <= renewed_ms:
                 self._judge_reading(subject, rule, reading, previous)
         subject.labels = labels
         if order in FOLLOWED:
             subject.followed, subject.unfollowed = reading, Unfollowed()
+            subject.renew([""], renewed_ms)
         self._drop_admissions(subject)
 
     def _judge_reading(self, subject: Subject, rule: AlarmRule, reading: Seen, previous: Seen | None) -> None:
+        self._expire_before(subject, rule, reading)
         if rule.name in subject.durations and _duration_end(subject, rule) <= reading.time_ms:
             self._complete_duration(subject, rule)
         variables: dict[str, Value] = {"value": reading.value, "time_ms": reading.time_ms}
@@ -247,9 +354,19 @@ class Alarms:
         def is_due(deadline_ms: int, _: Subject, rule: AlarmRule | None) -> bool:
             return deadline_ms <= (until_ms if rule and rule.kind() in ("readings", "latest") else min(until_ms, self.held_ms))
 
-        while due := [entry for subject in self.subjects.values() for entry in self._deadlines(subject) if is_due(*entry)]:
-            deadline_ms, subject, rule = min(due, key=lambda entry: (entry[0], entry[1].order()))  # of equals the first
-            if rule is None:
+        def due_entries(subject: Subject) -> Iterator[tuple[int, Subject, AlarmRule | None, bool]]:
+            for rule in self._rules(subject.metric):
+                if rule.latest or rule.name in subject.open or rule.name in subject.durations:
+                    yield from ((it.due_ms, subject, rule, True) for it in self._ageing(subject, rule) if is_due(it.due_ms, subject, None))
+            yield from ((*entry, False) for entry in self._deadlines(subject) if is_due(*entry))
+
+        while due := [entry for subject in self.subjects.values() for entry in due_entries(subject)]:
+            deadline_ms, subject, rule, is_expiry = min(due, key=lambda entry: (entry[0], entry[1].order()))  # of equals the first
+            if rule and is_expiry:
+                values = list(self._ageing(subject, rule))
+                end_ms = max(it.end_ms for it in values if it.due_ms <= deadline_ms)
+                self._expire(subject, rule, [it for it in values if it.end_ms == end_ms or it.due_ms <= deadline_ms], deadline_ms)
+            elif rule is None:
                 self._forget(subject, deadline_ms)
             elif rule.silent_ms:
                 since_ms = subject.last_sign(rule.sign_of_life)
@@ -281,7 +398,7 @@ class Alarms:
         return bool(subject.open) and not self.config.windows[0].retention_ms and self.config.input.alarm_retention_ms is None
 
     def _kept_ms(self, subject: Subject) -> int:
-        longest_ms = max(max(rule.silent_ms, rule.for_ms, rule.clear_for_ms) for rule in self.config.alarms)
+        longest_ms = max(max(rule.silent_ms, rule.for_ms, rule.clear_for_ms, *rule.ages.values()) for rule in self.config.alarms)
         kept_ms = self.config.windows[0].retention_ms or 0
         is_waiting = any(it.kind() == "readings" and it.name in subject.durations for it in self.config.alarms)
         if not kept_ms or subject.raised or subject.excluded or subject.admitted or is_waiting or subject.latest:
@@ -302,13 +419,17 @@ class Alarms:
             for name in sorted(subject.open.keys() - kept):
                 self._clear(subject, name, "rule_removed", max(log_time_ms, subject.active_ms), None, subject.labels_of(name))
             subject.durations = {name: since_ms for name, since_ms in subject.durations.items() if name in kept}
+            ageing = {(rule.name, metric) for rule in self._rules(subject.metric) for metric in rule.ages}
+            subject.expired = {mark: ms for mark, ms in subject.expired.items() if mark in ageing}
             self._drop_values(subject, {value.name for value in values} if names_all else None, log_time_ms)
             if not self._needs_signs(subject.metric):
                 subject.signs = {}
             self._follow_row(subject, log_time_ms)
             for rule in rules:
                 if not any(
-                    it.watches(subject.metric) and (it.name, it.kind(), it.texts) == (rule.name, rule.kind(), rule.texts) for it in before
+                    it.watches(subject.metric)
+                    and (it.name, it.kind(), it.texts, it.ages) == (rule.name, rule.kind(), rule.texts, rule.ages)
+                    for it in before
                 ):
                     self._judge_held(subject, rule, log_time_ms)
             self._judge_by_row(subject, log_time_ms)
@@ -340,7 +461,9 @@ class Alarms:
     def _judge_held(self, subject: Subject, rule: AlarmRule, now_ms: int) -> None:
         if not self._selects(rule, subject, subject.labels_of(rule.name)):
             self._clear(subject, rule.name, "rule_removed", max(now_ms, subject.active_ms), None, subject.labels_of(rule.name))
-        elif rule.kind() in ("readings", "latest") and (held := subject.newest(rule)):
+            return
+        self._expire_by(subject, rule, now_ms)
+        if rule.kind() in ("readings", "latest") and (held := subject.newest(rule)):
             self._judge_values(subject, rule, held.time_ms + max(now_ms - held.arrival_ms, 0), now_ms)
 
     def switch_table(self, rows: Rows, now_ms: int, written_ms: int | None) -> None:
@@ -388,10 +511,12 @@ class Alarms:
 
     def _judge_by_row(self, subject: Subject, now_ms: int, dated_ms: int | None = None, written_ms: int | None = None) -> None:
         for rule in self._rules(subject.metric):
-            held = subject.newest(rule)
-            if rule.kind() not in ("readings", "latest") or not held or not self._reads_table(rule.raises, rule.clears, rule.only):
+            if rule.kind() not in ("readings", "latest") or not self._reads_table(rule.raises, rule.clears, rule.only):
                 continue
             if any(name.startswith("previous.") for name in _names(rule.raises, rule.clears)):
+                continue
+            self._expire_by(subject, rule, now_ms)
+            if not (held := subject.newest(rule)):
                 continue
             labels = subject.labels_of(rule.name)
             raises, clears = _verdict(rule, self._variables(subject, labels) | _held_variables(subject, rule))

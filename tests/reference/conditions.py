@@ -35,6 +35,8 @@ class Condition:
         except SyntaxError as error:
             raise BadConfig(f"{text!r} is no condition") from error
         self.names = _names(self.tree)
+        calls = [node for node in ast.walk(self.tree) if isinstance(node, ast.Call) and ast.unparse(node.func) == "has"]
+        self.tested = {ast.unparse(call.args[0]) for call in calls}
 
     def truth(self, variables: Variables) -> bool | None:
         """None if the condition fails or gives no boolean."""

@@ -1,6 +1,6 @@
 """The values that a device holds for the rules that read `latest` (docs/reference/semantics.md, section 11)."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import accumulate
 
@@ -15,14 +15,14 @@ class Latest:
     labels: dict[str, Labels] = field(default_factory=dict)  # by the name of the rule
     raised: int = 0  # how many alarms its rules have raised
 
-    def follow(self, reading: Seen, is_waiting: bool) -> tuple[int, dict[str, Seen]]:
-        """Returns the step of the clock, and the values to be replaced."""
+    def follow(self, reading: Seen, is_waiting: bool) -> tuple[int | None, dict[str, Seen]]:
+        """Returns the step of the clock, if any, and the values to be replaced."""
         last = self.values.get(reading.metric)
         order = self.unfollowed.setdefault(reading.metric, Unfollowed()).order(last, reading, is_device=False)
         if order not in FOLLOWED:
             if last and reading.time_ms < last.time_ms:
                 self.passed_over[reading.metric] = reading
-            return 0, {}
+            return None, {}
         earlier = self.unfollowed.pop(reading.metric).times
         self.passed_over.pop(reading.metric, None)
         if last and order == "stuck" and is_waiting:
@@ -41,13 +41,11 @@ class Latest:
             since_ms = min([moved_ms + 1, *(earlier if is_in_batch else ())])
             if since_ms <= other.time_ms <= reading.time_ms - max(reading.elapsed(other) - STEP_MIN_MS, 0):
                 replaced[metric] = other._replace(is_untimed=is_untimed)
-        return step_ms, replaced
+        return step_ms if order == "step" else None, replaced
 
-    def newest(self, metrics: tuple[str, ...]) -> Seen | None:
-        """None if a value is missing."""
-        if not self.values.keys() >= set(metrics):
-            return None
-        return max((self.values[metric] for metric in metrics), key=lambda seen: (seen.time_ms, seen.arrival_ms))
+    def newest(self, metrics: Iterable[str]) -> Seen | None:
+        values = [self.values[metric] for metric in metrics if metric in self.values]
+        return max(values, key=lambda seen: (seen.time_ms, seen.arrival_ms), default=None)
 
     def drop(self, metric: str) -> None:
         del self.values[metric]

@@ -1,6 +1,6 @@
 """A record, the places in it, and why it may give no reading."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from json_text import ABSENT, NumberText, resolve
 
@@ -22,6 +22,7 @@ class Record:
 class Refused:
     """In place of a device, metric, time or value: why there is none. The reason "missing" is an outcome of its own."""
     reason: str
+    is_listed: bool = field(default=False, compare=False)  # whether `missing` or `missing_text` has the value
 
 
 class UnreadableRecord(Exception):

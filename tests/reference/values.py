@@ -38,7 +38,7 @@ def _unscaled(content, rule, base):
         return Refused("not_numeric")
     text = content if isinstance(content, NumberText) else content.strip(BLANKS)
     if not text or (text in rule.missing_text and not isinstance(content, NumberText)):
-        return Refused("missing")
+        return Refused("missing", is_listed=bool(text))
     if isinstance(content, NumberText) or (rule.numeric_strings and is_number_text(text)):
         return _number(text, rule, base)
     return Refused("not_finite" if is_non_finite_text(text) else "not_numeric")
@@ -52,8 +52,8 @@ def _number(text, rule, base):
 
 
 def _unless_missing(value, rule):
-    is_missing = any(value == float(sentinel) for sentinel in rule.missing) or _nearest_single(abs(value)) == LARGEST_SINGLE
-    return Refused("missing") if is_missing else value
+    is_listed = any(value == float(sentinel) for sentinel in rule.missing)
+    return Refused("missing", is_listed) if is_listed or _nearest_single(abs(value)) == LARGEST_SINGLE else value
 
 
 def _nearest_single(value):

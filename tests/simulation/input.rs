@@ -44,10 +44,11 @@ value = [{ name = "value", expression = 'cel.bind(v, body.value, [v].map(x, x * 
 /// A second metric, which few records have, and the rules that combine both.
 const VALVE: &str = "value = [{ name = 'value', pointer = '/value' }, { name = 'valve', pointer = '/valve' }]\n";
 const VALVE_ALARMS: &str = "[[alarm]]\nname = 'dry'\nraise = 'latest.valve == 1 && latest.value < 500'\n\
-    [[alarm]]\nname = 'leak'\nraise = 'latest.valve == 0 && latest.value > 300'\nfor = '2s'\nclear_for = '1s'\n";
+    [[alarm]]\nname = 'leak'\nraise = 'latest.valve == 0 && latest.value > 300'\nfor = '2s'\nclear_for = '1s'\n\
+    [[alarm]]\nname = 'unlocked'\nraise = 'latest.value > 400 && !has(latest.valve)'\nmax_age = { valve = '3s', value = '8s' }\n";
 
 /// Rules of every other kind. The timestamps of plain records are a day old, and they come ten times as fast as their times say.
-const ALARMS: [&str; 10] = [
+const ALARMS: [&str; 11] = [
     "[[alarm]]\nname = 'high'\nraise = 'value > 500'\nclear = 'value < 200'\n",
     "[[alarm]]\nname = 'rising'\nraise = 'value > previous.value'\nfor = '3s'\n",
     "[[alarm]]\nname = 'offline'\nsilent = '10s'\n",
@@ -59,6 +60,7 @@ const ALARMS: [&str; 10] = [
     "[[alarm]]\nname = 'some'\nsilent = '10s'\nclear_for = '1s'\nonly = 'device < \"d3\"'\n",
     "[[alarm]]\nname = 'gone'\nsilent = '10s'\nsign_of_life = 'any_record'\n",
     "[[alarm]]\nname = 'useless'\nmetrics = ['value']\nsilent = '10s'\nsign_of_life = 'counted_reading'\n",
+    "[[alarm]]\nname = 'seen'\nraise = 'value > 300'\nmax_age = '4s'\n",
 ];
 
 /// Each is chosen on its own. The label fails for most devices.

@@ -4,9 +4,11 @@ mod clocks;
 mod counters;
 mod days;
 mod defaults;
+mod expiry;
 mod fleets;
 mod labels;
 mod partition;
+mod recipes;
 mod silence;
 mod subjects;
 

@@ -81,6 +81,12 @@ impl<V> Expression<V> {
         &self.0.usage.variables
     }
 
+    /// The variables that the expression tests with `has`.
+    pub fn tested_variables(&self) -> impl Iterator<Item = &V> {
+        let Usage { variables, mentions, .. } = &self.0.usage;
+        variables.iter().zip(mentions).filter(|(_, (id, _))| id.is_none()).map(|(variable, _)| variable)
+    }
+
     /// Whether the expression checks if a variable exists, and so may have a result without it.
     pub(crate) fn has_presence_test(&self) -> bool {
         self.0.usage.mentions.iter().any(|(id, _)| id.is_none())

@@ -2,6 +2,7 @@
 
 mod condition;
 mod event;
+mod expiry;
 mod latest;
 mod order;
 mod published;
@@ -14,6 +15,7 @@ mod watch;
 
 pub(crate) use condition::Verdict;
 pub(crate) use event::Event;
+pub(crate) use expiry::{Expired, Mark};
 pub(crate) use latest::{Gap, Held, Latest, Pace};
 pub(crate) use order::{Behind, Disorder, Followed, Heard, Order, STEP_MIN_MS};
 pub use published::AlarmEvent;

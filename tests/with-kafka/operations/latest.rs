@@ -21,10 +21,17 @@ raise = "latest.valve == 1 && latest.flow < 3"
 name = "long"
 raise = "latest.valve == 1 && latest.flow < 3"
 for = "1h"
+[[alarm]]
+name = "fresh"
+raise = "latest.valve == 1 && latest.flow < 3"
+max_age = { flow = "40m" }
 "#;
 /// Far longer than the test, so that only readings complete a duration.
 const STEP_MS: i64 = 1_500_000;
 const FOR_MS: i64 = 3_600_000;
+const MAX_AGE_MS: i64 = 2_400_000;
+/// Stands for the values in an event that has none.
+const NO_VALUE: i64 = -1;
 
 /// The state, the time, the valve and the flow.
 type Event = (String, i64, i64, i64);
@@ -34,6 +41,7 @@ struct Pump {
     time_ms: i64,
     valve: Option<i64>,
     flow: Option<i64>,
+    flow_expires_ms: i64,
     dry_since_ms: Option<i64>,
     /// The events that the readings so far must cause, by rule.
     wanted: BTreeMap<&'static str, Vec<Event>>,
@@ -53,14 +61,20 @@ impl Pump {
         if let Some(end_ms) = self.dry_since_ms.map(|ms| ms + FOR_MS).filter(|end_ms| *end_ms <= self.time_ms) {
             self.note("long", true, end_ms);
         }
+        let fresh = self.wanted.entry("fresh").or_default();
+        if self.flow_expires_ms < self.time_ms && !fresh.len().is_multiple_of(2) {
+            fresh.push(("cleared".to_owned(), self.flow_expires_ms, NO_VALUE, NO_VALUE));
+        }
         let (tag, value) = if random.random_bool(0.2) {
             ("valve", *self.valve.insert(1 - self.valve.unwrap_or(0)))
         } else {
+            self.flow_expires_ms = self.time_ms + MAX_AGE_MS;
             ("flow", *self.flow.insert(random.random_range(0..4)))
         };
         let is_dry = self.valve == Some(1) && self.flow.is_some_and(|flow| flow < 3);
         self.dry_since_ms = is_dry.then_some(self.dry_since_ms.unwrap_or(self.time_ms));
         self.note("dry", is_dry, self.time_ms);
+        self.note("fresh", is_dry && self.time_ms <= self.flow_expires_ms, self.time_ms);
         if !is_dry {
             self.note("long", false, self.time_ms);
         }
@@ -95,10 +109,11 @@ fn pumps_get_each_event_once_through_kills_and_a_split_pump_is_named() {
     }
     cluster.wait_clean();
     let published = events(&cluster);
+    assert!(published.iter().any(|event| event["reason"] == "expired"));
     for (name, pump) in &pumps {
         for (rule, wanted) in &pump.wanted {
             let own = published.iter().filter(|event| event["device"] == **name && event["alarm"] == *rule);
-            let number = |value: &Value| value.as_i64().expect("a number");
+            let number = |value: &Value| value.as_i64().unwrap_or(NO_VALUE);
             let found = own.map(|event| {
                 let state = event["state"].as_str().expect("text").to_owned();
                 (state, number(&event["time_ms"]), number(&event["latest"]["valve"]), number(&event["latest"]["flow"]))

@@ -12,7 +12,7 @@ const START_MS: i64 = 1_704_067_200_000;
 const DEVICES: [&str; 4] = ["a", "ab", "b", "ü\""];
 
 const LIMITS: [&str; 4] = ["", "", "alarm_retention = '10m'\n", "limits.max_series = 4\n"];
-const INPUT: &str = "[[input.value]]\nname = 'v'\npointer = '/v'\n\
+const INPUT: &str = "missing_text = ['unavailable']\n[[input.value]]\nname = 'v'\npointer = '/v'\n\
     [[input.value]]\nname = 'u'\npointer = '/u'\n[[input.label]]\nname = 'limit'\npointer = '/limit'\n\
     [output]\nvariance = 'sample'\n";
 const DEDUP: [&str; 2] = ["", "[input.dedup]\nby = 'reading'\nkeep = '10m'\n"];
@@ -34,6 +34,7 @@ const SILENCES: [&str; 4] = ["silent = '20s'\n", "silent = '2m'\n", "silent = '5
 const SIGNS: [&str; 4] = ["", "", "sign_of_life = 'any_record'\n", "sign_of_life = 'counted_reading'\n"];
 const DURATIONS: [&str; 5] = ["", "", "for = '30s'\n", "for = '2m'\n", "for = '8m'\n"];
 const CLEAR_DELAYS: [&str; 4] = ["", "", "clear_for = '30s'\n", "clear_for = '4m'\n"];
+const AGES: [&str; 5] = ["", "", "max_age = '30s'\n", "max_age = '3m'\n", "max_age = '10m'\n"];
 const FILTERS: [&str; 4] = ["", "", "only = 'device != \"ab\"'\n", "only = 'labels.limit != \"3\"'\n"];
 const ROUTING: [&str; 3] =
     ["", "labels.severity = 'page'\n", "labels = { team = 'a', severity = 'low' }\nsummary = 'Too \"warm\"'\n"];
@@ -48,7 +49,9 @@ const ON_READINGS: [&str; 9] = [
     "raise = '(value - previous.value) / double(time_ms - previous.time_ms) * 60000.0 > 1'\n",
     "raise = '!has(previous.value) || (time_ms - previous.time_ms) / 60000 >= 2'\n",
 ];
-const ON_LATEST: [&str; 6] = [
+const ON_LATEST: [&str; 8] = [
+    "raise = 'latest.v > 5 && (!has(latest.u) || latest.u < 5)'\n",
+    "raise = 'has(latest.v) && latest.v > 6 || has(latest.u) && latest.u > 6'\n",
     "raise = 'latest.v > 5 && latest.u < 5'\n",
     "raise = 'latest.v - latest[\"u\"] > 1'\nclear = 'latest.v < 4'\n",
     "raise = 'latest.u > 5'\n",
@@ -111,8 +114,12 @@ fn rule(random: &mut ChaCha8Rng, name: &str, windows: usize) -> String {
     let window: usize = random.random_range(0..windows);
     let keys = match random.random_range(0..4_u32) {
         0 => [metrics, pick(random, &SILENCES), pick(random, &SIGNS)].concat(),
-        1 => format!("{metrics}{}{duration}", pick(random, &ON_READINGS)),
-        2 => format!("{}{duration}", pick(random, &ON_LATEST)),
+        1 => format!("{metrics}{}{duration}{}", pick(random, &ON_READINGS), pick(random, &AGES)),
+        2 => {
+            let conditions = pick(random, &ON_LATEST);
+            let key = if conditions.contains("latest.u") { pick(random, &["max_age", "max_age.u"]) } else { "max_age" };
+            format!("{conditions}{duration}{}", pick(random, &AGES).replace("max_age", key))
+        }
         _ => format!("{metrics}{}{duration}window = 'w{window}'\n", pick(random, &ON_WINDOWS)),
     };
     let more = [pick(random, &CLEAR_DELAYS), pick(random, &FILTERS), pick(random, &ROUTING)].concat();
@@ -159,7 +166,8 @@ fn payload(random: &mut ChaCha8Rng, device: &str, levels: &mut [i32; 2], now_ms:
         let value = f64::from(*level) / 2.0;
         match random.random_range(0..20_u32) {
             0..=3 => {}
-            4..=5 => body[metric] = Value::Null,
+            4 => body[metric] = Value::Null,
+            5 => body[metric] = json!("unavailable"),
             6 => body[metric] = json!("broken"),
             _ => body[metric] = json!(value),
         }
@@ -235,7 +243,7 @@ fn scenario(seed: u64, has_table: bool) -> (String, String) {
 
 #[test]
 fn random_alarms_give_the_bytes_of_the_reference() {
-    let mut unmet = vec!["condition", "silence", "sign_of_life", "forgotten", "rule_removed", "excluded"];
+    let mut unmet = vec!["condition", "silence", "sign_of_life", "forgotten", "rule_removed", "excluded", "expired"];
     for seed in (first_seed()..).take(CONFIGS) {
         let (config, records) = scenario(seed, seed % 2 == 1);
         let result = compare_records(&format!("seed {seed}"), &config, &records);

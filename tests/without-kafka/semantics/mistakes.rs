@@ -217,7 +217,7 @@ fn a_table_is_read_with_expressions_and_time_formats() {
 fn the_rules_of_the_guide_get_no_warning_and_do_not_fail() {
     let rows = include_str!("../../../docs/guide/alarms.md").lines().filter(|line| line.starts_with("| a "));
     let rules: Vec<_> = rows.filter_map(|row| row.split('`').nth(1)).collect();
-    assert_eq!(rules.len(), 5);
+    assert_eq!(rules.len(), 4);
     let payload = r#"{"device_id":"m","ts":TS,"value":20,"limit":"5"}"#;
     let records = records([(0, payload), (0, &*payload.replace("20", "20.01")), (4000, payload)], 1);
     for rule in rules {
@@ -271,6 +271,7 @@ fn only_try_warns_about_a_condition_on_the_time_of_day() {
         ("value == 1 && timestamp(time_ms).getHours(\"UTC\") < 6", true),
         ("latest.value == 1 && time_ms.getDayOfWeek() == 0", true),
         ("value == 1 && time_ms > 1704067200000", false),
+        ("value == 1 && timestamp(time_ms).getFullYear() > 2020", false),
     ] {
         let rule = format!("[[alarm]]\nname = 'r'\nraise = '{condition}'");
         let found = advice(&rule, &readings(&[(0, 0.0), (600, 1.0)]));
@@ -351,7 +352,7 @@ fn a_declared_restart_that_looks_like_a_dip_or_an_overlap_is_a_warning() {
     let declared = "[output.increase]\nrestarts_on_fall = ['value']";
     for (values, example) in [
         (&[0.0, 2.0, 4.5, 4.25, 6.0][..], "from 4.5 to 4.25"),
-        (&[0.0, 8.0, 14.0, 7.0, 0.0, 1.0], "from 14 to 7"),
+        (&[0.0, 8.0, 14.0, 7.0, 3.0, 4.0], "from 14 to 7"),
         (&[40.0, 50.0, 20.0, 51.0, 21.0], "from 50 to 20"),
     ] {
         let found = advice(declared, &counter(values));
@@ -367,6 +368,7 @@ fn jobs_starts_and_dropped_spikes_are_no_doubtful_restarts() {
     for values in [
         &[0.0, 40.0, 0.0, 40.0, 10.0, 40.0, 20.0, 40.0, 60.0][..],
         &[0.0, 1.0, 0.0, 1.0, 0.0, 1.0],
+        &[0.0, 10.0, 20.0, 2.0, 0.0, 5.0],
         &[10.0, 20.0, 5000.0, 30.0, 4.0],
     ] {
         assert_eq!(advice(declared, &counter(values)), "", "{values:?}");

@@ -220,6 +220,22 @@ impl Partition {
         finals.map(|output| output["count"].as_i64().unwrap()).collect()
     }
 
+    /// A device sends these members at this minute, and the active fails over afterwards.
+    pub fn report(&mut self, minute: i64, members: &str) {
+        self.wait_until(minute);
+        self.read(ms(minute), &format!(r#"{{"device_id":"a","ts":{},{members}}}"#, ms(minute)));
+        self.fail_over();
+    }
+
+    /// The reason and the minute of each event of a rule, such as `raised 5, expired 15`.
+    pub fn timeline(&self, rule: &str) -> String {
+        let describe = |event: &Value| {
+            let word = if event["reason"] == "expired" { &event["reason"] } else { &event["state"] };
+            format!("{} {}", word.as_str().unwrap(), (event["time_ms"].as_i64().unwrap() - BEGIN_MS) / MINUTE_MS)
+        };
+        Vec::from_iter(self.events.iter().filter(|event| event["alarm"] == rule).map(describe)).join(", ")
+    }
+
     /// How many events a rule has published for a device. The alarm is open if the number is odd.
     pub fn event_count(&self, rule: &str, device: &str) -> usize {
         self.events.iter().filter(|event| event["alarm"] == rule && event["device"] == device).count()

@@ -85,6 +85,20 @@ impl Candidate<'_> {
         Some(Reading { device, metric, time_ms, value: 0.0, identity: None, labels: &[], since_ms: i64::MIN })
     }
 
+    /// Whether the value is one of those in `missing` or `missing_text`.
+    #[cold]
+    pub fn is_listed_as_missing(&self) -> bool {
+        let error = match self.evidence {
+            Evidence::Copied(copied) => return copied.entry.is_listed_as_missing,
+            Evidence::Body(BodyEvidence { value: Some(value), .. }) => value.error.or_else(|| {
+                let (written, _) = value.unconverted?;
+                value::value(written.content, written.numbers, written.base).err()
+            }),
+            _ => None,
+        };
+        matches!(error, Some(ValueError::MissingText | ValueError::MissingNumber(_)))
+    }
+
     /// A candidate that was rejected only for its time, as a reading at `time_ms`. Also returns whether its value is missing.
     #[cold]
     pub fn with_time(&self, time_ms: i64) -> Option<(Reading<'_>, bool)> {

@@ -60,6 +60,11 @@ impl Order {
     pub(crate) fn is_followed(self) -> bool {
         matches!(self, Self::Next | Self::Stepped | Self::Stuck)
     }
+
+    /// The time up to which a followed reading overrules that the device has had no value. A step makes times incomparable.
+    pub(super) fn renewed_ms(self, time_ms: i64) -> i64 {
+        if self == Self::Stepped { i64::MAX } else { time_ms }
+    }
 }
 
 /// What was unusual since the followed reading. Most subjects have none.

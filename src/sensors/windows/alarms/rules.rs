@@ -48,6 +48,10 @@ pub struct Rule {
     pub(super) metrics: Option<Vec<String>>,
     /// The metrics that the conditions read as `latest`, in order.
     pub latest_metrics: Vec<String>,
+    /// Those without which the rule has no verdict.
+    pub awaited_metrics: Vec<String>,
+    /// The `max_age` of each metric that has one, in order. A rule on readings calls its metric [`OWN_METRIC`](super::expiry::OWN_METRIC).
+    pub(super) ages: Vec<(String, i64)>,
     /// `None` for a rule on silence.
     pub(crate) conditions: Option<Conditions>,
     /// The value of `silent` or `for`, or 0.
@@ -79,6 +83,23 @@ impl Rule {
         }
     }
 
+    /// The previous rules version also waits for the metrics that the conditions test with `has`.
+    pub(super) fn choose_awaited_metrics(&mut self, awaits_all: bool) {
+        let tested = self.conditions().flat_map(|(_, condition)| condition.tested_variables());
+        let tested = Vec::from_iter(tested.filter_map(Variable::latest_metric));
+        let awaited = self.latest_metrics.iter().filter(|metric| awaits_all || !tested.contains(&metric.as_str()));
+        self.awaited_metrics = awaited.cloned().collect();
+    }
+
+    #[inline]
+    pub fn has_max_age(&self) -> bool {
+        !self.ages.is_empty()
+    }
+
+    pub(super) fn lets_expire(&self, metric: &str) -> bool {
+        self.ages.iter().any(|(name, _)| name == metric)
+    }
+
     /// Whether any condition reads the device table.
     pub(super) fn uses_table(&self) -> bool {
         self.reads_table || self.is_selected_by_table
@@ -88,17 +109,25 @@ impl Rule {
         self.conditions.iter().flat_map(Conditions::iter).chain(self.only.iter().map(|only| ("only", only)))
     }
 
-    /// Whether the rule already had this kind and these conditions for the metric.
+    /// Whether the rule already had this kind, these conditions and these ages for the metric.
     pub(crate) fn is_unchanged(&self, before: &Alarms, metric: Option<&str>) -> bool {
         fn texts(rule: &Rule) -> impl Iterator<Item = (&'static str, &str)> {
             rule.conditions().map(|(key, condition)| (key, condition.text()))
         }
-        before.watching(metric).any(|old| old.name == self.name && old.kind == self.kind && texts(old).eq(texts(self)))
+        let Some(old) = before.watching(metric).find(|old| old.name == self.name) else { return false };
+        old.kind == self.kind
+            && texts(old).eq(texts(self))
+            && old.ages == self.ages
+            && old.awaited_metrics == self.awaited_metrics
     }
 
-    /// The values of `silent`, `for` and `clear_for` that are set.
-    fn waits_ms(&self) -> impl Iterator<Item = i64> + use<> {
-        [self.wait_ms, self.clear_wait_ms].into_iter().filter(|wait_ms| *wait_ms > 0)
+    /// The values of `silent`, `for`, `clear_for` and `max_age` that are set.
+    fn waits_ms(&self) -> impl Iterator<Item = i64> {
+        [self.wait_ms, self.clear_wait_ms].into_iter().filter(|wait_ms| *wait_ms > 0).chain(self.ages_ms())
+    }
+
+    fn ages_ms(&self) -> impl Iterator<Item = i64> {
+        self.ages.iter().map(|(_, age_ms)| *age_ms)
     }
 
     pub fn has_filter(&self) -> bool {
@@ -139,6 +168,7 @@ pub struct Alarms {
     /// Whether a subject with an open alarm is never forgotten.
     pub(crate) keeps_open_alarms: bool,
     longest_wait_ms: i64,
+    pub(crate) has_max_age: bool,
     /// Whether some rule has `only`.
     pub(crate) has_filters: bool,
     /// Whether some rule has another `sign_of_life` than the default.
@@ -177,6 +207,7 @@ impl Alarms {
         Self {
             longest_wait_ms: rules.iter().flat_map(Rule::waits_ms).max().unwrap_or(0),
             has_other_signs: rules.iter().any(|rule| rule.sign_of_life != SignOfLife::NewReading),
+            has_max_age: rules.iter().any(Rule::has_max_age),
             has_filters: rules.iter().any(Rule::has_filter),
             rules: rules.into(),
             has_device_rule,
@@ -195,6 +226,23 @@ impl Alarms {
             schema: None,
             column_labels: ColumnLabels::default(),
         }
+    }
+
+    /// See [`Rule::choose_awaited_metrics`].
+    pub(crate) fn choose_awaited_metrics(&mut self, awaits_all: bool) {
+        if self.has_latest_rule() {
+            Arc::make_mut(&mut self.rules).iter_mut().for_each(|rule| rule.choose_awaited_metrics(awaits_all));
+        }
+    }
+
+    /// Whether a rule on latest values has a `max_age` for this metric.
+    pub(crate) fn lets_expire(&self, metric: &str) -> bool {
+        self.has_max_age && self.rules_in(self.readers_of(metric)).any(|rule| rule.lets_expire(metric))
+    }
+
+    /// The values of `silent` and `max_age`.
+    pub(crate) fn silences_ms(&self) -> impl Iterator<Item = i64> {
+        self.waits_ms(Kind::Silence).chain(self.rules.iter().flat_map(Rule::ages_ms))
     }
 
     /// How long a silent subject is kept.
@@ -309,7 +357,18 @@ impl Alarms {
     pub(crate) fn fingerprint(&self, canonical: &mut Canonical) {
         canonical.number("input.alarm_retention", self.extra_retention_ms, EXTRA_RETENTION_MS);
         for Rule {
-            name, kind, metrics, conditions, wait_ms, clear_wait_ms, sign_of_life, only, labels, summary, ..
+            name,
+            kind,
+            metrics,
+            conditions,
+            wait_ms,
+            clear_wait_ms,
+            sign_of_life,
+            only,
+            labels,
+            summary,
+            ages,
+            ..
         } in self.rules()
         {
             canonical.text("alarm.name", name);
@@ -323,6 +382,7 @@ impl Alarms {
                 .for_each(|(_, it)| canonical.text("alarm.condition", it.text()));
             canonical.number("alarm.clear_for", *clear_wait_ms, 0);
             canonical.number("alarm.sign_of_life", *sign_of_life as i64, 0);
+            ages.iter().for_each(|(metric, ms)| canonical.text("alarm.max_age", &format!("{metric}={ms}")));
             only.iter().for_each(|only| canonical.text("alarm.only", only.text()));
             labels.iter().for_each(|(name, value)| canonical.text("alarm.label", &format!("{name}={value}")));
             summary.iter().for_each(|summary| canonical.text("alarm.summary", summary));

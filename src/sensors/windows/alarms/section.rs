@@ -8,6 +8,7 @@ use hotspare_readings::expression::{Budget, Expression, RecordBudget, Value};
 use serde::{Deserialize, Serialize};
 
 use super::condition::{Conditions, Dialect, Evaluation, Inputs, Variable};
+use super::expiry::OWN_METRIC;
 use super::latest::{Held, Latest};
 use super::order::Followed;
 use super::rules::{Alarms, Kind, Rule, SignOfLife};
@@ -54,6 +55,10 @@ pub struct AlarmSection {
     /// How long the alarm stays open after its cause has gone. Stops flapping.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clear_for: Option<String>,
+    /// How long a value counts. When it expires, the alarm clears, unless the rule tests that metric with `has()`. A rule on `latest`
+    /// can have an age for each metric, such as `{ flow = "10m" }`. Default: until the next reading.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_age: Option<MaxAge>,
     /// Limits the rule by `topic`, `device`, `metric`, `labels.NAME` or `row.COLUMN`, such as `labels.site == "north"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub only: Option<String>,
@@ -63,6 +68,20 @@ pub struct AlarmSection {
     /// A sentence for the person who is notified.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
+}
+
+/// One age, or one for each metric.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(
+    untagged,
+    expecting = "expected a duration such as \"10m\", or one for each metric, such as { flow = \"10m\" }"
+)]
+pub enum MaxAge {
+    /// For all values.
+    Common(String),
+    /// The other metrics never expire.
+    ByMetric(BTreeMap<String, String>),
 }
 
 /// The other settings to which rules refer.
@@ -113,6 +132,8 @@ impl AlarmSection {
             kind: Kind::Silence,
             metrics: self.metrics.clone(),
             latest_metrics: Vec::new(),
+            awaited_metrics: Vec::new(),
+            ages: Vec::new(),
             conditions: None,
             wait_ms: 0,
             sign_of_life: self.sign_of_life.unwrap_or_default(),
@@ -132,6 +153,7 @@ impl AlarmSection {
             for (name, value) in others.into_iter().chain([("window", &self.window)]) {
                 errors.out_of_place(&key(name), value.is_some(), "a rule without silent");
             }
+            errors.out_of_place(&key("max_age"), self.max_age.is_some(), "a rule without silent");
             let wait_ms = errors.length_ms(&key("silent"), silent)?;
             if wait_ms < SILENT_MIN_MS {
                 errors.add(&key("silent"), "must be at least 10s, so that a short outage of Kafka raises no alarm");
@@ -153,7 +175,40 @@ impl AlarmSection {
         let reads_table = conditions.variables().any(|variable| context.is_in_table(variable));
         let latest_metrics = BTreeSet::from_iter(conditions.variables().filter_map(Variable::latest_metric));
         let latest_metrics = latest_metrics.into_iter().map(str::to_owned).collect();
-        Some(Rule { kind, latest_metrics, conditions: Some(conditions), reads_table, wait_ms, ..rule })
+        let mut rule = Rule { kind, latest_metrics, conditions: Some(conditions), reads_table, wait_ms, ..rule };
+        rule.ages = self.ages(&rule, &key("max_age"), errors);
+        rule.choose_awaited_metrics(false);
+        Some(rule)
+    }
+
+    fn ages(&self, rule: &Rule, key: &str, errors: &mut Errors) -> Vec<(String, i64)> {
+        let written = match (&self.max_age, rule.kind) {
+            (None, _) => Vec::new(),
+            (Some(MaxAge::Common(age)), Kind::Readings) => vec![(OWN_METRIC, age)],
+            (Some(MaxAge::Common(age)), Kind::Latest) => {
+                Vec::from_iter(rule.latest_metrics.iter().map(|metric| (metric.as_str(), age)))
+            }
+            (Some(MaxAge::ByMetric(ages)), Kind::Latest) => {
+                for metric in ages.keys().filter(|metric| !rule.latest_metrics.contains(metric)) {
+                    errors
+                        .add(key, format!("the rule does not read {metric:?}; use some of {:?}", rule.latest_metrics));
+                }
+                Vec::from_iter(ages.iter().map(|(metric, age)| (metric.as_str(), age)))
+            }
+            (Some(MaxAge::ByMetric(_)), Kind::Readings) => {
+                errors.add(
+                    key,
+                    "only a rule on latest takes an age for each metric; write one duration, such as \"10m\"",
+                );
+                Vec::new()
+            }
+            (Some(_), Kind::Windows(_) | Kind::Silence) => {
+                errors
+                    .add(key, "a rule on windows holds no value that could expire; use window.fill for quiet windows");
+                Vec::new()
+            }
+        };
+        written.into_iter().filter_map(|(metric, age)| Some((metric.to_owned(), errors.length_ms(key, age)?))).collect()
     }
 
     fn check_texts(&self, key: &dyn Fn(&str) -> String, context: &Context<'_>, errors: &mut Errors) {

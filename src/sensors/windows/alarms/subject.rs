@@ -7,6 +7,7 @@ use hotspare_readings::scan::is_equal;
 
 use super::condition::Inputs;
 use super::event::Event;
+use super::expiry::{Expired, WaitEnd};
 use super::latest::{Gap, Latest, Pace};
 use super::order::{Disorder, Followed, Heard};
 use super::rules::{Alarms, Kind, Rule, SignOfLife};
@@ -38,6 +39,7 @@ pub(crate) struct Subject {
     pub(crate) disorder: Option<Box<Disorder>>,
     /// What a device holds for the rules that read `latest`.
     pub(crate) latest: Option<Box<Latest>>,
+    pub(crate) expired: Option<Box<Expired>>,
     pub(crate) labels: Box<[u8]>,
     /// The number of alarms that were raised.
     pub(crate) raises: u64,
@@ -130,7 +132,8 @@ impl<'a> SubjectKey<'a> {
 /// What happens at a deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Deadline {
-    /// Holds the index of the rule.
+    /// These hold the index of the rule.
+    Expiry(usize),
     Rule(usize),
     Forget,
     MarkDead,
@@ -170,7 +173,11 @@ impl Subject {
     /// The newest reading that a rule has read. `None` while it lacks one.
     #[inline]
     pub(crate) fn newest(&self, rule: &Rule) -> Option<Followed> {
-        if rule.kind == Kind::Latest { self.latest.as_ref()?.newest(&rule.latest_metrics) } else { self.followed }
+        match rule.kind {
+            _ if self.lacks_grounds(rule) => None,
+            Kind::Latest => self.latest.as_ref()?.newest(rule),
+            _ => self.followed,
+        }
     }
 
     /// The followed reading, and those that a device holds for each metric.
@@ -180,7 +187,7 @@ impl Subject {
     }
 
     pub(super) fn latest_json(&self, rule: &Rule) -> Option<String> {
-        Some(self.latest.as_ref().filter(|_| rule.kind == Kind::Latest)?.json(&rule.latest_metrics))
+        Some(self.latest_for(rule)?.json(&rule.latest_metrics))
     }
 
     /// The labels that a rule sees between two readings.
@@ -302,7 +309,24 @@ impl Subject {
         })
     }
 
-    /// The first deadline. `wait_end` gets the rule, if any, and the start and the length of a wait. It returns `None` if
+    /// The first deadline of a value. That of a series matters only to an open alarm or a duration.
+    pub(crate) fn expiry(
+        &self,
+        alarms: &Alarms,
+        key: SubjectKey<'_>,
+        wait_end: WaitEnd<'_>,
+    ) -> Option<(i64, Deadline)> {
+        let rules = alarms.rules().iter().enumerate();
+        let rules = rules
+            .filter(|(_, rule)| rule.watches(key.metric) && (rule.kind == Kind::Latest || self.alarm(rule).is_some()));
+        rules
+            .flat_map(|(index, rule)| {
+                self.ageing(rule, wait_end).map(move |value| (value.due_ms, Deadline::Expiry(index)))
+            })
+            .min()
+    }
+
+    /// The first other deadline. `wait_end` gets the rule, if any, and the start and the length of a wait. It returns `None` if
     /// the wait is held.
     pub(crate) fn deadline(
         &self,

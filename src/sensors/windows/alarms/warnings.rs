@@ -8,9 +8,8 @@ use super::condition::{Dialect, Evaluation, Inputs, Variable};
 use super::rules::Rule;
 use crate::devices::Cell;
 
-/// How the names of CEL's methods for the clock and the calendar begin.
-const CALENDAR_METHODS: [&str; 7] =
-    ["getHours", "getMinutes", "getSeconds", "getDayOf", "getDate", "getMonth", "getFullYear"];
+/// How the names of CEL's methods for the clock and the calendar begin. The year is left out: it is how a rule checks a clock.
+const CALENDAR_METHODS: [&str; 6] = ["getHours", "getMinutes", "getSeconds", "getDayOf", "getDate", "getMonth"];
 
 impl Rule {
     /// The metrics that the rule lists in `metrics`, or reads as `latest`.
@@ -88,7 +87,7 @@ pub(crate) fn check(rule: &Rule, topics: &Names, metrics: Option<&Names>, labels
 /// Finds a rule whose metrics all exist, but in no single topic. `topics` has the metrics of each, if its mapping names them.
 pub(crate) fn check_topics(rule: &Rule, topics: &[Option<BTreeSet<String>>]) -> Option<String> {
     let topics: Vec<_> = topics.iter().map(Option::as_ref).collect::<Option<_>>()?;
-    let metrics = &rule.latest_metrics;
+    let metrics = &rule.awaited_metrics;
     let all_exist = metrics.iter().all(|metric| topics.iter().any(|topic| topic.contains(metric)));
     let are_together = topics.iter().any(|topic| metrics.iter().all(|metric| topic.contains(metric)));
     (all_exist && !are_together).then(|| {

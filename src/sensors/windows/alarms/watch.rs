@@ -1,5 +1,6 @@
 //! How readings, windows, log time and new rules change the alarms of a subject.
 
+mod expiry;
 mod latest;
 mod rows;
 mod windows;
@@ -14,6 +15,7 @@ use hotspare_readings::text::as_string;
 
 use super::condition::{Evaluation, Inputs, Verdict};
 use super::event::{Event, cells_of, write_labels};
+use super::expiry::OWN_METRIC;
 use super::order::{Heard, Order};
 use super::rules::{Alarms, Kind, Rule, SignOfLife};
 use super::subject::{Alarm, Raised, Signs, Subject, SubjectKey};
@@ -28,6 +30,12 @@ pub(crate) trait Observer {
 
     /// Explains why a reading has caused no event.
     fn note(&mut self, rule: &Rule, text: &'static str);
+
+    /// The log time at which a wait for silence ends.
+    fn silence_end_ms(&self, start_ms: i64, wait_ms: i64) -> i64;
+
+    /// No such wait ends later than this.
+    fn held_ms(&self) -> i64;
 }
 
 /// The time, value and labels of an event. Without labels, those of the subject apply.
@@ -75,6 +83,7 @@ impl<O: Observer> Watch<'_, O> {
         let has_same_time = previous.is_some_and(|previous| previous.time_ms == time_ms);
         let previous = previous.filter(|_| order != Order::Stepped || !has_same_time);
         let is_followed = order.is_followed();
+        let renewed_ms = order.renewed_ms(time_ms);
         let has_labels = (is_followed || has_same_time) && !heard.is_missing && !heard.is_duplicate;
         let cause = Cause {
             value: self.key.metric.and(Some(value)),
@@ -91,6 +100,17 @@ impl<O: Observer> Watch<'_, O> {
                     self.end_silence(rule, heard.arrival_ms, cause);
                 }
                 (Kind::Readings, Some(conditions)) if is_followed => {
+                    if rule.has_max_age() && self.subject.alarm(rule).is_some() {
+                        self.expire_before(rule, time_ms, heard.arrival_ms);
+                    }
+                    if self
+                        .subject
+                        .expired()
+                        .iter()
+                        .any(|mark| mark.rule == rule.name && mark.withdrawn_ms > renewed_ms)
+                    {
+                        continue;
+                    }
                     if self.subject.duration_end_ms(rule).is_some_and(|end_ms| end_ms <= time_ms) {
                         self.end_duration(rule);
                     }
@@ -123,6 +143,7 @@ impl<O: Observer> Watch<'_, O> {
         }
         if is_followed {
             self.subject.followed = Some(next);
+            self.subject.renew(OWN_METRIC, renewed_ms);
         }
         if has_new_labels {
             self.subject.labels = labels.into();
@@ -183,11 +204,13 @@ impl<O: Observer> Watch<'_, O> {
     }
 
     /// The verdict of a rule on readings about what the subject holds at `now_ms`.
-    fn judge_held(&self, rule: &Rule, now_ms: i64) -> Option<(Verdict, Cause<'static>)> {
+    fn judge_held(&mut self, rule: &Rule, now_ms: i64) -> Option<(Verdict, Cause<'static>)> {
+        self.expire_by(rule, now_ms);
         let conditions = rule.conditions.as_ref().filter(|_| rule.kind.judges_readings())?;
         let held = self.subject.newest(rule)?;
         let reading = Some(Point { time_ms: held.time_ms, value: held.value });
-        let latest = self.subject.latest.as_deref();
+        let latest = self.subject.latest_for(rule);
+        let latest = latest.as_deref();
         let inputs =
             Inputs { reading, latest, row: self.row_for(rule), ..self.key.inputs(self.subject.labels_of(&rule.name)) };
         let evaluation = Evaluation { inputs, dialect: &self.alarms.dialect, budget: &RecordBudget::default() };
@@ -333,6 +356,9 @@ impl<O: Observer> Watch<'_, O> {
             (Cause::at(log_time_ms.max(self.subject.active_ms)), self.alarms, self.key.metric);
         self.clear_where("rule_removed", |alarm| {
             (is_gone || !Subject::is_watched(alarm, alarms, metric)).then_some(cause)
+        });
+        self.subject.end_expiry(|mark| {
+            !alarms.rule(&mark.rule).is_some_and(|rule| rule.watches(metric) && rule.lets_expire(&mark.metric))
         });
         self.drop_unused_values(cause);
     }

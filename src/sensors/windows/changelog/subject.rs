@@ -9,7 +9,8 @@ use hotspare_types::bytes::{Reader, write_bytes, write_f64, write_signed, write_
 use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
 use crate::aggregates::Point;
 use crate::alarms::{
-    Alarm, Behind, Disorder, Exclusion, Followed, Gap, Held, Kind, Latest, Pace, Raised, Signs, Subject, SubjectKey,
+    Alarm, Behind, Disorder, Exclusion, Expired, Followed, Gap, Held, Kind, Latest, Mark, Pace, Raised, Signs, Subject,
+    SubjectKey,
 };
 
 /// Event times are far closer to 1970, so sums with durations cannot overflow.
@@ -30,6 +31,8 @@ const CLEARING_CHANGE: u8 = 10;
 const LATEST: u8 = 11;
 const PACE: u8 = 12;
 const RAISED_LATEST: u8 = 13;
+/// From format level 10 on.
+const EXPIRED: u8 = 14;
 
 /// Writes the kind, the device and, for a series, the metric.
 pub(super) fn write_key(out: &mut Vec<u8>, SubjectKey { device, metric }: SubjectKey<'_>) {
@@ -182,6 +185,24 @@ fn read_latest(reader: &mut Reader<'_>, base_ms: i64) -> Option<Box<Latest>> {
     latest.values.is_sorted_by(|one, other| one.metric < other.metric).then(|| Box::new(latest))
 }
 
+fn write_expired(out: &mut Vec<u8>, Expired(all): &Expired) {
+    write_varint(out, all.len() as u64);
+    for Mark { rule, metric, withdrawn_ms } in all {
+        write_bytes(out, rule.as_bytes());
+        write_bytes(out, metric.as_bytes());
+        write_signed(out, *withdrawn_ms);
+    }
+}
+
+fn read_expired(reader: &mut Reader<'_>) -> Option<Box<Expired>> {
+    let all = (0..reader.varint()?).map(|_| {
+        let rule = short_text(reader.bytes()?)?.into();
+        Some(Mark { rule, metric: short_text(reader.bytes()?)?.into(), withdrawn_ms: reader.signed()? })
+    });
+    let expired = Expired(all.collect::<Option<_>>()?);
+    (!expired.0.is_empty() && expired.0.is_sorted_by(|one, other| one.key() < other.key())).then(|| Box::new(expired))
+}
+
 /// Version 2 begins with the subject's [`Disorder`].
 pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
     match &subject.disorder {
@@ -209,6 +230,7 @@ pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
         write_row(out, subject);
     }
     write_tagged(out, LATEST, subject.latest.as_deref(), |out, latest| write_latest(out, latest, subject.active_ms));
+    write_tagged(out, EXPIRED, subject.expired.as_deref(), write_expired);
     write_option(out, subject.followed, |out, followed| write_reading(out, followed, subject.active_ms));
     write_bytes(out, &subject.labels);
     write_varint(out, subject.raises);
@@ -251,6 +273,7 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
     })?;
     let (row_hash, exclusions) = read_tagged(reader, ROW, read_row)?.unwrap_or_default();
     let latest = read_tagged(reader, LATEST, |reader| read_latest(reader, active_ms))?;
+    let expired = read_tagged(reader, EXPIRED, read_expired)?;
     let followed = read_option(reader, |reader| read_reading(reader, active_ms))?;
     let (labels, raises) = (reader.bytes()?.into(), reader.varint().filter(|raises| *raises <= COUNTER_MAX)?);
     let mut alarms = Vec::new();
@@ -285,6 +308,7 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
         followed,
         disorder,
         latest,
+        expired,
         labels,
         raises,
         alarms,
@@ -321,6 +345,7 @@ mod tests {
             followed: Some(Followed { time_ms: 9, value: 2.0, arrival_ms: 10 }),
             disorder: None,
             latest: None,
+            expired: None,
             labels: b"n".as_slice().into(),
             raises: 1,
             alarms: vec![Alarm { rule: "a".into(), kind: Kind::Windows(1), since_ms: 2, raised, pace: None }],

@@ -48,6 +48,8 @@ pub enum ReconfigureError {
     /// This release cannot compile the settings with the computation version and time zone data that the partition has recorded.
     #[error("this version cannot compute these settings with the recorded rules. Repair: upgrade this node")]
     Rules,
+    #[error("alarm.max_age needs rules version 7. Repair: run hotspare upgrade finalize first")]
+    MaxAge,
 }
 
 fn describe_differences(differences: &[Difference]) -> String {
@@ -97,6 +99,10 @@ impl Settings {
         with_compatible_changes(&new, &old, wanted.tables().input.fixed_metrics().as_ref()).differences(&old)
     }
 
+    pub(super) fn has_max_age(&self) -> bool {
+        self.tables().alarm.iter().any(|rule| rule.max_age.is_some())
+    }
+
     /// Fails if an existing state cannot adopt `wanted`.
     pub fn check_change(&self, wanted: &Self) -> Result<(), ReconfigureError> {
         let refused = self.incompatible_changes(wanted);
@@ -105,6 +111,10 @@ impl Settings {
         }
         if !refused.is_empty() {
             return Err(ReconfigureError::Settings(refused));
+        }
+        // Every partition records the rules of all topics, and the previous release cannot read this key.
+        if !self.has_current_rules() && wanted.has_max_age() {
+            return Err(ReconfigureError::MaxAge);
         }
         Ok(())
     }

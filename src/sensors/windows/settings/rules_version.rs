@@ -126,6 +126,9 @@ impl Settings {
         if level >= RULES_FORMAT_LEVEL {
             return Ok(Arc::clone(self));
         }
+        if self.has_max_age() {
+            return Err(ReconfigureError::MaxAge);
+        }
         let previous = self.without_lineage().and_then(|settings| settings.with_rules_version(PREVIOUS_RULES_VERSION));
         previous.map(Arc::new).ok_or(ReconfigureError::Rules)
     }
@@ -206,6 +209,7 @@ impl Settings {
         self.hash = self.source.as_ref().map_or(self.settings_hash, own);
         let is_current = rules.version == RULES_VERSION;
         self.alarms.keeps_open_alarms = is_current && self.retention_ms.is_none() && !self.alarms.is_retention_written;
+        self.alarms.choose_awaited_metrics(!is_current);
         if is_current && self.alarms.is_retention_written {
             // The hash of the values omits a written default.
             self.hash = xxh3_64_with_seed(b"input.alarm_retention", self.hash);

@@ -28,7 +28,7 @@ impl Settings {
 
     /// The shortest silence of a device that has an effect. `for` says little about how often devices send, so it counts last.
     pub(crate) fn shortest_silence_ms(&self) -> Option<i64> {
-        let silences_ms = self.window_timeouts_ms().chain(self.alarms.waits_ms(Kind::Silence));
+        let silences_ms = self.window_timeouts_ms().chain(self.alarms.silences_ms());
         silences_ms
             .min()
             .or_else(|| self.alarms.waits_ms(Kind::Readings).chain(self.alarms.waits_ms(Kind::Latest)).min())

@@ -18,7 +18,7 @@ use super::tables::digest::Digest;
 use super::tables::series::SeriesTable;
 use super::tables::subjects::{SubjectId, Subjects};
 use super::time::Time;
-use crate::alarms::{Deadline, Heard, Kind, Order, Subject, SubjectKey, Watch};
+use crate::alarms::{Deadline, Heard, Kind, Order, Rule, Subject, SubjectKey, Watch};
 use crate::changelog::{Counters, write_subject};
 use crate::devices::DeviceTable;
 use crate::settings::Settings;
@@ -223,12 +223,30 @@ impl AlarmRunner<'_> {
     #[inline(never)]
     fn show_incomplete(&mut self, candidate: &Candidate<'_>, outcome: Outcome) {
         if let Some(reading) = candidate.missing_value() {
-            self.hear(&Heard { is_missing: true, ..self.heard(&reading, outcome) }, outcome);
+            let heard = &Heard { is_missing: true, ..self.heard(&reading, outcome) };
+            self.hear(heard, outcome);
+            self.withdraw_from_series(candidate, heard);
         } else if let Some((reading, is_missing)) = candidate.with_time(self.time.arrival_ms()) {
             let labels =
                 &self.settings.alarms().column_labels.filled(reading.labels, self.state.table.row(reading.device));
             let reading = Reading { labels, ..reading };
-            self.hear(&Heard { is_missing, is_untimed: true, ..self.heard(&reading, outcome) }, outcome);
+            let heard = &Heard { is_missing, is_untimed: true, ..self.heard(&reading, outcome) };
+            self.hear(heard, outcome);
+            self.withdraw_from_series(candidate, heard);
+        }
+    }
+
+    fn withdraw_from_series(&mut self, candidate: &Candidate<'_>, heard: &Heard<'_>) {
+        let Reading { device, metric, .. } = *heard.reading;
+        if self.settings.alarms().watching(Some(metric)).any(Rule::has_max_age)
+            && candidate.is_listed_as_missing()
+            && let Some(id) = self.state.subjects.find(SubjectKey { device, metric: Some(metric) })
+            && self.state.subjects.get(id).is_some()
+        {
+            self.watch(id, |watch| {
+                watch.withdraw(heard);
+            });
+            self.schedule_subject(id);
         }
     }
 
@@ -338,10 +356,16 @@ impl AlarmRunner<'_> {
         let held_ms = facts.held_ms();
         self.state.subjects.timers_mut().hold(held_ms, id);
         let (key, subject) = self.state.subjects.get(id)?;
-        subject.deadline(settings.alarms(), key, |rule, start_ms, wait_ms| match rule {
+        let deadline = subject.deadline(settings.alarms(), key, |rule, start_ms, wait_ms| match rule {
             Some(rule) if rule.kind.judges_readings() => Some(facts.duration_end_ms(start_ms, wait_ms)),
             _ => Some(facts.silence_end_ms(start_ms, wait_ms)).filter(|end_ms| *end_ms <= held_ms),
-        })
+        });
+        if !settings.alarms().has_max_age {
+            return deadline;
+        }
+        let expiry =
+            subject.expiry(settings.alarms(), key, &|start_ms, wait_ms| facts.silence_end_ms(start_ms, wait_ms));
+        expiry.filter(|(due_ms, _)| *due_ms <= held_ms).into_iter().chain(deadline).min()
     }
 
     pub(crate) fn schedule_subject(&mut self, id: SubjectId) {
@@ -355,6 +379,9 @@ impl AlarmRunner<'_> {
         match deadline {
             Deadline::Rule(index) => {
                 self.watch(id, |watch| watch.pass_deadline(&settings.alarms().rules()[index], due_ms))
+            }
+            Deadline::Expiry(index) => {
+                self.watch(id, |watch| watch.pass_expiry(&settings.alarms().rules()[index], due_ms))
             }
             Deadline::Forget => self.remove(id, "forgotten", due_ms),
             Deadline::MarkDead => self.watch(id, |watch| watch.subject.is_dead = true),

@@ -44,6 +44,7 @@ pub(crate) struct Entry {
     pub(crate) time_ms: i64,
     /// Whether the record's timestamp stands in for an implausible time.
     pub(crate) is_time_replaced: bool,
+    pub(crate) is_listed_as_missing: bool,
     value: f64,
     identity: Option<Identity>,
     since_ms: i64,
@@ -149,6 +150,8 @@ impl Copies {
             labels: self.labels.len() - reading.labels.len()..self.labels.len(),
             time_ms: reading.time_ms,
             is_time_replaced: false,
+            is_listed_as_missing: matches!(content, Content::NoValue | Content::NoTimeOrValue)
+                && candidate.is_listed_as_missing(),
             value: reading.value,
             identity: reading.identity,
             since_ms: reading.since_ms,

@@ -20,14 +20,19 @@ impl<O: Observer> Watch<'_, O> {
         let Some(index) = latest.position(metric) else {
             let mut held = Held::new(metric, next);
             heard.order(None, &mut held.disorder, false);
-            latest.insert(held);
+            self.expire_values_before(metric, next);
+            self.subject.latest.get_or_insert_default().insert(held);
+            self.subject.renew(metric, i64::MAX);
             self.take_labels(heard);
             return readers;
         };
         let held = &mut latest.values[index];
         let (last, mut replaced) = (held.followed, Vec::new());
         let oldest_ms = held.disorder.as_ref().and_then(|disorder| Some(disorder.behind?.oldest_ms));
-        match heard.order(Some(last), &mut held.disorder, false) {
+        let order = heard.order(Some(last), &mut held.disorder, false);
+        // The value to be replaced still has the time of the old clock.
+        let is_stepped = order == Order::Stepped;
+        match order {
             Order::Old | Order::Repeated => {
                 if next.time_ms < last.time_ms {
                     held.passed_over = Some(Box::new(next));
@@ -48,12 +53,18 @@ impl<O: Observer> Watch<'_, O> {
                 };
                 replaced = self.step_latest(index, step);
             }
-            Order::Stuck if is_waiting => next.arrival_ms = last.arrival_ms,
+            Order::Stuck if is_waiting && !self.alarms.lets_expire(metric) => next.arrival_ms = last.arrival_ms,
             Order::Next | Order::Stuck => {}
         }
+        if !is_stepped {
+            self.expire_values_before(metric, next);
+        }
         for (other, _) in &replaced {
-            readers |=
-                self.subject.latest.as_ref().map_or(0, |latest| self.alarms.readers_of(&latest.values[*other].metric));
+            let Some(other) = self.subject.latest.as_ref().map(|latest| latest.values[*other].metric.clone()) else {
+                continue;
+            };
+            readers |= self.alarms.readers_of(&other);
+            self.subject.renew(&other, i64::MAX);
         }
         for rule in self.alarms.rules_in(readers) {
             if self.subject.duration_end_ms(rule).is_some_and(|end_ms| end_ms <= next.time_ms) {
@@ -65,8 +76,18 @@ impl<O: Observer> Watch<'_, O> {
             latest.values[index].followed = followed;
             latest.values[index].passed_over = None;
         }
+        self.subject.renew(metric, order.renewed_ms(next.time_ms));
         self.take_labels(heard);
         readers
+    }
+
+    #[inline]
+    fn expire_values_before(&mut self, metric: &str, next: Followed) {
+        if self.alarms.has_max_age {
+            for rule in self.alarms.rules_in(self.alarms.readers_of(metric)) {
+                self.expire_before(rule, next.time_ms, next.arrival_ms);
+            }
+        }
     }
 
     /// Gives the labels of a followed reading to the rules that read its metric. Other metrics of the device may have other labels.
@@ -106,26 +127,42 @@ impl<O: Observer> Watch<'_, O> {
         others.filter_map(|(index, held)| Some((index, held.step_clock(step)?))).collect()
     }
 
-    /// Judges the rules that have a bit in `readers`.
-    pub(crate) fn judge_latest(&mut self, readers: u64, arrival_ms: i64) {
+    /// Judges the rules that have a bit in `readers`. `withdrawn_ms` is the latest time at which a value has just been withdrawn.
+    pub(crate) fn judge_latest(&mut self, readers: u64, withdrawn_ms: i64, arrival_ms: i64) {
         for rule in self.alarms.rules_in(readers) {
-            let Some((newest, conditions)) = self.subject.newest(rule).zip(rule.conditions.as_ref()) else {
-                self.observer.note(rule, "waits for a value of each metric");
-                continue;
-            };
-            if rule.has_filter() && self.skips(rule, &Box::<[u8]>::from(self.subject.labels_of(&rule.name))) {
-                continue;
+            let mut time_min_ms = i64::MIN;
+            if rule.has_max_age() {
+                time_min_ms = withdrawn_ms;
+                // A value can be too old when it arrives.
+                let newest_ms = self.subject.newest_value(rule).map_or(i64::MIN, |value| value.time_ms);
+                self.expire(rule, |value| value.valid_until_ms < newest_ms);
             }
+            self.judge_values(rule, time_min_ms, arrival_ms);
+        }
+    }
+
+    /// The verdict has the newest time among the values, but at least `time_min_ms`.
+    #[inline]
+    pub(super) fn judge_values(&mut self, rule: &Rule, time_min_ms: i64, arrival_ms: i64) {
+        let Some((newest, conditions)) = self.subject.newest(rule).zip(rule.conditions.as_ref()) else {
+            return self.observer.note(rule, "waits for a value of each metric");
+        };
+        if rule.has_filter() && self.skips(rule, &Box::<[u8]>::from(self.subject.labels_of(&rule.name))) {
+            return;
+        }
+        let time_ms = newest.time_ms.max(time_min_ms);
+        let verdict = {
+            let latest = self.subject.latest_for(rule);
             let inputs = Inputs {
-                reading: Some(Point { time_ms: newest.time_ms, value: newest.value }),
+                reading: Some(Point { time_ms, value: newest.value }),
                 row: self.row_for(rule),
-                latest: self.subject.latest.as_deref(),
+                latest: latest.as_deref(),
                 ..self.key.inputs(self.subject.labels_of(&rule.name))
             };
             let evaluation = Evaluation { inputs, dialect: &self.alarms.dialect, budget: self.budget };
-            let verdict = conditions.judge(&evaluation, self.subject.is_open(rule));
-            self.apply_held(rule, &verdict, Cause::at(newest.time_ms), arrival_ms);
-        }
+            conditions.judge(&evaluation, self.subject.is_open(rule))
+        };
+        self.apply_held(rule, &verdict, Cause::at(time_ms), arrival_ms);
     }
 
     /// Applies a verdict that was reached at `arrival_ms`, on values that the subject holds.
@@ -151,7 +188,7 @@ impl<O: Observer> Watch<'_, O> {
             return;
         }
         let gap_of = |rule: &Rule| {
-            let metric = latest.first_missing(&rule.latest_metrics)?;
+            let metric = latest.first_missing(rule)?;
             let applies = self.subject.is_selected(self.key, self.alarms, rule, self.subject.labels_of(&rule.name))?;
             applies.then(|| Gap { rule: Arc::clone(&rule.name), metric: metric.into() })
         };

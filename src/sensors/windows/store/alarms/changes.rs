@@ -162,6 +162,7 @@ impl<'a> AlarmRunner<'a> {
         if !(is_ahead
             || has_row
             || subject.latest.is_some()
+            || subject.expired.is_some()
             || has_unused_signs
             || is_gone
             || has_new_rule

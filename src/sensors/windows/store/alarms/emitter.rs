@@ -62,6 +62,14 @@ pub(crate) struct Emitter<'a> {
 }
 
 impl Observer for Emitter<'_> {
+    fn silence_end_ms(&self, start_ms: i64, wait_ms: i64) -> i64 {
+        self.time.facts().silence_end_ms(start_ms, wait_ms)
+    }
+
+    fn held_ms(&self) -> i64 {
+        self.time.facts().held_ms()
+    }
+
     fn event(&mut self, event: &Event<'_>) {
         let write = |text: &mut Vec<u8>| event.write(text, self.partition, self.alarms, self.time.is_history());
         self.open.bytes += self.open.alarms.put(event.device.as_bytes(), write).len();

@@ -20,6 +20,8 @@ pub(super) struct Noted {
     /// Readings with the same step time are judged together.
     step_ms: i64,
     is_untimed: bool,
+    /// Whether the device has said that it has no value.
+    is_missing: bool,
 }
 
 /// Gives the readings of one series times that never fall, so that they keep their order among those of other series.
@@ -43,18 +45,21 @@ impl AlarmRunner<'_> {
     /// Call it for every candidate of the record, in each part.
     #[inline(never)]
     pub(crate) fn note_candidate(&mut self, candidate: &Candidate<'_>, outcome: Outcome) {
-        let (reading, is_untimed) = match candidate.reading {
+        let (reading, is_untimed, is_missing) = match candidate.reading {
             Ok(_) if matches!(outcome, Outcome::Rejected(_) | Outcome::Duplicate) => return,
-            Ok(reading) => (reading, false),
-            Err(_) => match candidate.with_time(self.time.arrival_ms()) {
-                Some((reading, false)) => (reading, true),
-                _ => return,
+            Ok(reading) => (reading, false, false),
+            Err(_) => match (candidate.missing_value(), candidate.with_time(self.time.arrival_ms())) {
+                (Some(reading), _) => (reading, false, true),
+                (None, Some((reading, is_missing))) => (reading, true, is_missing),
+                (None, None) => return,
             },
         };
-        self.note_reading(&reading, is_untimed);
+        if !is_missing || (self.settings.alarms().lets_expire(reading.metric) && candidate.is_listed_as_missing()) {
+            self.note_reading(&reading, is_untimed, is_missing);
+        }
     }
 
-    fn note_reading(&mut self, reading: &Reading<'_>, is_untimed: bool) {
+    fn note_reading(&mut self, reading: &Reading<'_>, is_untimed: bool, is_missing: bool) {
         let Reading { device, metric, time_ms, value, labels, .. } = *reading;
         let Some(metric) = self.settings.alarms().latest_index(metric) else { return };
         self.state.noted.push(Noted {
@@ -65,13 +70,14 @@ impl AlarmRunner<'_> {
             labels: labels.into(),
             step_ms: time_ms,
             is_untimed,
+            is_missing,
         });
     }
 
     /// Shows a reading to all rules, as if it were a record of its own.
     pub(crate) fn show_alone(&mut self, reading: &Reading<'_>, outcome: Outcome) {
         self.show_reading(reading, outcome);
-        self.note_reading(reading, false);
+        self.note_reading(reading, false, false);
         self.show_noted();
     }
 
@@ -102,32 +108,42 @@ impl AlarmRunner<'_> {
             has_alarms = !watch.subject.alarms.is_empty();
             for step in readings.chunk_by(|one, other| one.step_ms == other.step_ms) {
                 let mut readers = 0;
-                for &Noted { metric, time_ms, value, ref labels, is_untimed, .. } in step {
+                let mut withdrawn_ms = i64::MIN;
+                for &Noted { metric, time_ms, value, ref labels, is_untimed, is_missing, .. } in step {
                     let metric = alarms.latest_metrics().nth(metric).unwrap_or_default();
                     let reading =
                         &Reading { device, metric, time_ms, value, identity: None, labels, since_ms: i64::MIN };
-                    let changed = watch.hold(&Heard {
+                    let heard = &Heard {
                         reading,
                         arrival_ms,
                         plausible_until_ms,
                         is_history: false,
                         is_duplicate: false,
-                        is_missing: false,
+                        is_missing,
                         is_untimed,
-                    });
+                    };
+                    if is_missing {
+                        let changed = watch.withdraw(heard);
+                        if changed != 0 {
+                            withdrawn_ms = withdrawn_ms.max(time_ms);
+                        }
+                        readers |= changed;
+                        continue;
+                    }
+                    let changed = watch.hold(heard);
                     // The series counts it, if it has a rule on readings.
                     ignored += u64::from(
                         changed == 0 && alarms.watching(Some(metric)).all(|rule| rule.kind != Kind::Readings),
                     );
                     readers |= changed;
                 }
-                watch.judge_latest(readers, arrival_ms);
+                watch.judge_latest(readers, withdrawn_ms, arrival_ms);
             }
             watch.note_gaps();
             has_alarms |= !watch.subject.alarms.is_empty();
         });
         self.counters.alarm_ignored += ignored;
-        if has_alarms {
+        if has_alarms || alarms.has_max_age {
             self.schedule_subject(id);
         }
     }

@@ -69,6 +69,7 @@ impl Slot {
                 + signs
                 + subject.latest.as_ref().map_or(0, |latest| latest.heap_bytes())
                 + size_of_val(subject.exclusions())
+                + size_of_val(subject.expired())
                 + raised.sum::<usize>()
                 + subject.labels.len()
                 + size_of_val(subject.alarms.as_slice())
