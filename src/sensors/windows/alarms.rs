@@ -2,7 +2,6 @@
 
 mod condition;
 mod event;
-mod expiry;
 mod latest;
 mod order;
 mod published;
@@ -15,7 +14,6 @@ mod watch;
 
 pub(crate) use condition::Verdict;
 pub(crate) use event::Event;
-pub(crate) use expiry::{Expired, Mark};
 pub(crate) use latest::{Gap, Held, Latest, Pace};
 pub(crate) use order::{Behind, Disorder, Followed, Heard, Order, STEP_MIN_MS};
 pub use published::AlarmEvent;
@@ -24,6 +22,7 @@ pub use rules::{Kind, Rule, SignOfLife};
 pub use section::AlarmSection;
 pub(crate) use section::{Context, compile};
 pub use subject::SubjectKey;
+pub(crate) use subject::expiry::{Expired, Mark};
 pub(crate) use subject::{Alarm, Deadline, Exclusion, Raised, Signs, Subject};
 pub use table_use::TableUse;
 pub(crate) use warnings::{check, check_topics, check_without_fill, note_previous, note_without_fill};

@@ -8,7 +8,6 @@ use hotspare_readings::text::{as_string, write_double, write_string};
 use smallvec::SmallVec;
 
 use super::order::{Disorder, Followed, STEP_MIN_MS};
-use super::rules::Rule;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Latest {
@@ -111,12 +110,12 @@ impl Latest {
 
     /// The newest value of a rule's metrics, or `None` if an awaited one is missing.
     #[inline]
-    pub(crate) fn newest(&self, rule: &Rule) -> Option<Followed> {
+    pub(crate) fn newest(&self, metrics: &[String], awaited: &[String]) -> Option<Followed> {
         let mut newest: Option<Followed> = None;
-        for metric in &rule.latest_metrics {
+        for metric in metrics {
             let next = match self.get(metric) {
                 Some(next) => next,
-                None if rule.awaited_metrics.contains(metric) => return None,
+                None if awaited.contains(metric) => return None,
                 None => continue,
             };
             if newest.is_none_or(|newest| (newest.time_ms, newest.arrival_ms) < (next.time_ms, next.arrival_ms)) {
@@ -127,12 +126,9 @@ impl Latest {
     }
 
     /// The first metric that a rule waits for, if another has a value.
-    pub(super) fn first_missing<'a>(&self, rule: &'a Rule) -> Option<&'a String> {
+    pub(super) fn first_missing<'a>(&self, metrics: &[String], awaited: &'a [String]) -> Option<&'a String> {
         let has_value = |metric: &String| self.get(metric).is_some();
-        rule.awaited_metrics
-            .iter()
-            .find(|metric| !has_value(metric))
-            .filter(|_| rule.latest_metrics.iter().any(has_value))
+        awaited.iter().find(|metric| !has_value(metric)).filter(|_| metrics.iter().any(has_value))
     }
 
     /// The JSON object of the values of these metrics.

@@ -50,7 +50,7 @@ pub struct Rule {
     pub latest_metrics: Vec<String>,
     /// Those without which the rule has no verdict.
     pub awaited_metrics: Vec<String>,
-    /// The `max_age` of each metric that has one, in order. A rule on readings calls its metric [`OWN_METRIC`](super::expiry::OWN_METRIC).
+    /// The `max_age` of each metric that has one, in order. A rule on readings calls its metric `OWN_METRIC`.
     pub(super) ages: Vec<(String, i64)>,
     /// `None` for a rule on silence.
     pub(crate) conditions: Option<Conditions>,

@@ -8,10 +8,10 @@ use hotspare_readings::expression::{Budget, Expression, RecordBudget, Value};
 use serde::{Deserialize, Serialize};
 
 use super::condition::{Conditions, Dialect, Evaluation, Inputs, Variable};
-use super::expiry::OWN_METRIC;
 use super::latest::{Held, Latest};
 use super::order::Followed;
 use super::rules::{Alarms, Kind, Rule, SignOfLife};
+use super::subject::expiry::OWN_METRIC;
 use crate::aggregates::{Aggregates, Point};
 use crate::devices::{ColumnLabels, Schema, is_identifier};
 

@@ -1,13 +1,15 @@
 //! The alarms of one series or device, and their deadlines.
 
+pub(super) mod expiry;
+
 use std::sync::Arc;
 
 use hotspare_readings::Candidate;
 use hotspare_readings::scan::is_equal;
 
+use self::expiry::{Expired, WaitEnd};
 use super::condition::Inputs;
 use super::event::Event;
-use super::expiry::{Expired, WaitEnd};
 use super::latest::{Gap, Latest, Pace};
 use super::order::{Disorder, Followed, Heard};
 use super::rules::{Alarms, Kind, Rule, SignOfLife};
@@ -175,7 +177,7 @@ impl Subject {
     pub(crate) fn newest(&self, rule: &Rule) -> Option<Followed> {
         match rule.kind {
             _ if self.lacks_grounds(rule) => None,
-            Kind::Latest => self.latest.as_ref()?.newest(rule),
+            Kind::Latest => self.latest.as_ref()?.newest(&rule.latest_metrics, &rule.awaited_metrics),
             _ => self.followed,
         }
     }

@@ -15,9 +15,9 @@ use hotspare_readings::text::as_string;
 
 use super::condition::{Evaluation, Inputs, Verdict};
 use super::event::{Event, cells_of, write_labels};
-use super::expiry::OWN_METRIC;
 use super::order::{Heard, Order};
 use super::rules::{Alarms, Kind, Rule, SignOfLife};
+use super::subject::expiry::OWN_METRIC;
 use super::subject::{Alarm, Raised, Signs, Subject, SubjectKey};
 use crate::aggregates::{Point, with_known_labels};
 use crate::devices::{DeviceTable, Row};

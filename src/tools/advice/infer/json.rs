@@ -58,8 +58,9 @@ pub(super) fn propose(context: Context<'_>, decoded: &Decoding, view: &View<'_>)
 
 fn with_shape(context: Context<'_>, decoded: &Decoding, view: &View<'_>, shape: Option<&Shape>) -> Proposal {
     let times = shape.and_then(|shape| shape.times.as_deref()).unwrap_or("");
-    let time = shape.and_then(|shape| shape.time.clone()).unwrap_or_else(|| time::of_json(view, times));
     let mut device = device::of_json(view);
+    let time = shape.and_then(|shape| shape.time.clone());
+    let time = time.unwrap_or_else(|| time::of_json(view, times, &|body| device.identity(body)));
     let values = values::of(view, &device, &time);
     let metric = if values.are_nameless() && values.values.len() == 1 { path::split(&mut device) } else { None };
     let mut device = if metric.is_some() { device } else { disambiguate_device(view, device, &time, &values) };

@@ -121,7 +121,10 @@ fn time_of_names(view: &View<'_>, object: &str) -> Time {
         let name = body.value.pointer(object)?.as_object()?.keys().max()?;
         Some(Document { record: body.record_index, value: json!({ "ts": name }) })
     });
-    let time = time::of_json(&View::of(view.sample, &names.collect::<Vec<_>>(), None), "");
+    let names = Vec::from_iter(names);
+    let named = View::of(view.sample, &names, None);
+    let device = super::device::of_json(&named);
+    let time = time::of_json(&named, "", &|body| device.identity(body));
     Time { from: "member".to_owned(), pointer: None, ..time }
 }
 

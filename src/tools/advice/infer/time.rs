@@ -8,9 +8,9 @@ use hotspare_readings::{TimeUnit, notation, number};
 use jiff::tz::TimeZone;
 
 use super::field::{Field, Fields, has_word, is_within, last_token, normalized, position, text_of, tokens};
+use super::names;
 use super::structure::{Body, Part, View};
 use super::zone::{self, Zone};
-use super::{device, names};
 
 /// Names of time fields, most reliable first.
 const TIME_NAMES: &str = "\
@@ -136,12 +136,15 @@ struct Candidate<'f> {
     rank: (bool, usize, bool, usize),
 }
 
+/// Gives a text that is the same for all bodies of one device.
+type DeviceOf<'a> = &'a dyn Fn(&Body<'_>) -> String;
+
 /// Looks for the time in the body, then in the document, and falls back to the Kafka timestamp. Prefers fields at
 /// or below the pointer `within`. A date with a month's name is the last choice, because it is often a rounded or local copy.
-pub(super) fn of_json(view: &View<'_>, within: &str) -> Time {
-    let mut all = candidates(view, Part::Body, &view.body, within);
+pub(super) fn of_json(view: &View<'_>, within: &str, device_of: DeviceOf<'_>) -> Time {
+    let mut all = candidates(view, Part::Body, &view.body, within, device_of);
     if all.iter().all(|candidate| candidate.needs_month_names) {
-        all.extend(view.document.iter().flat_map(|document| candidates(view, Part::Document, document, "")));
+        all.extend(view.document.iter().flat_map(|document| candidates(view, Part::Document, document, "", device_of)));
     }
     all.into_iter()
         .min_by_key(|candidate| {
@@ -185,7 +188,13 @@ fn of_record(view: &View<'_>) -> Time {
     Time { from: "record".to_owned(), pointer: None, unit: None, format: None, local: 0, zone: None, comment }
 }
 
-fn candidates<'f>(view: &View<'_>, from: Part, fields: &'f Fields, within: &str) -> Vec<Candidate<'f>> {
+fn candidates<'f>(
+    view: &View<'_>,
+    from: Part,
+    fields: &'f Fields,
+    within: &str,
+    device_of: DeviceOf<'_>,
+) -> Vec<Candidate<'f>> {
     let of = |(pointer, field): (&'f str, &'f Field)| {
         let stats = time_stats(field);
         let texts: usize = field.texts.values().sum();
@@ -210,7 +219,7 @@ fn candidates<'f>(view: &View<'_>, from: Part, fields: &'f Fields, within: &str)
         let with_month = field.texts.iter().filter(|(text, _)| notation::format_of(text.trim()).is_some());
         let month_names: usize = with_month.map(|(_, count)| *count).sum();
         let needs_month_names = stats.times.saturating_sub(month_names) * 2 <= texts;
-        if needs_month_names && is_constant(view, from, pointer) {
+        if needs_month_names && is_constant(view, from, pointer, device_of) {
             return None;
         }
         let is_metadata = field.is_in_array || names::is_about_message(pointer);
@@ -224,16 +233,12 @@ fn candidates<'f>(view: &View<'_>, from: Part, fields: &'f Fields, within: &str)
 }
 
 /// Whether some device has several records, and the field changes for no device.
-fn is_constant(view: &View<'_>, from: Part, pointer: &str) -> bool {
-    let device = device::of_json(view);
-    let part = if device.from == "body" { Part::Body } else { Part::Document };
+fn is_constant(view: &View<'_>, from: Part, pointer: &str, device_of: DeviceOf<'_>) -> bool {
     let mut firsts = BTreeMap::new();
     let mut is_repeated = false;
     for body in &view.bodies {
         let Some(value) = body.at(from, pointer) else { continue };
-        let key = if device.from == "key" { body.record.key.as_deref() } else { None };
-        let name = Vec::from_iter(device.pointers.iter().map(|at| body.at(part, at).map(|name| name.to_string())));
-        let (first_value, first_record) = *firsts.entry((key, name)).or_insert((value, body.record_index));
+        let (first_value, first_record) = *firsts.entry(device_of(body)).or_insert((value, body.record_index));
         if first_value != value {
             return false;
         }

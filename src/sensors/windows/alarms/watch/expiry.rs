@@ -1,9 +1,9 @@
 //! What happens to the alarms of a subject when a value expires. SEMANTICS 11.
 
 use super::{Cause, Observer, Watch};
-use crate::alarms::expiry::{Ageing, OWN_METRIC};
 use crate::alarms::order::Heard;
 use crate::alarms::rules::{Kind, Rule};
+use crate::alarms::subject::expiry::{Ageing, OWN_METRIC};
 
 impl<O: Observer> Watch<'_, O> {
     fn ageing<'r>(&self, rule: &'r Rule) -> Vec<Ageing<'r>> {

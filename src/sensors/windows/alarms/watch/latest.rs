@@ -188,7 +188,7 @@ impl<O: Observer> Watch<'_, O> {
             return;
         }
         let gap_of = |rule: &Rule| {
-            let metric = latest.first_missing(rule)?;
+            let metric = latest.first_missing(&rule.latest_metrics, &rule.awaited_metrics)?;
             let applies = self.subject.is_selected(self.key, self.alarms, rule, self.subject.labels_of(&rule.name))?;
             applies.then(|| Gap { rule: Arc::clone(&rule.name), metric: metric.into() })
         };

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use compact_str::CompactString;
 
-use super::latest::Latest;
-use super::order::Followed;
-use super::rules::{Kind, Rule};
-use super::subject::Subject;
+use super::Subject;
+use crate::alarms::latest::Latest;
+use crate::alarms::order::Followed;
+use crate::alarms::rules::{Kind, Rule};
 
 /// Stands for the metric of a series. No metric has this name.
-pub(super) const OWN_METRIC: &str = "";
+pub(in crate::alarms) const OWN_METRIC: &str = "";
 
 /// The values that no longer count, in order of rule and metric. Never empty.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -36,14 +36,14 @@ pub(crate) type WaitEnd<'a> = &'a dyn Fn(i64, i64) -> i64;
 
 /// A value that still counts for a rule, and will expire.
 #[derive(Clone, Copy)]
-pub(super) struct Ageing<'a> {
-    pub(super) metric: &'a str,
+pub(in crate::alarms) struct Ageing<'a> {
+    pub(in crate::alarms) metric: &'a str,
     /// Its time plus `max_age`, which is the time of the event.
-    pub(super) end_ms: i64,
+    pub(in crate::alarms) end_ms: i64,
     /// The same plus the outages since its arrival. It expires when the device's time is later.
-    pub(super) valid_until_ms: i64,
+    pub(in crate::alarms) valid_until_ms: i64,
     /// The log time at which it expires.
-    pub(super) due_ms: i64,
+    pub(in crate::alarms) due_ms: i64,
 }
 
 impl Subject {
@@ -51,18 +51,18 @@ impl Subject {
         self.expired.as_ref().map_or(&[], |expired| &expired.0)
     }
 
-    pub(super) fn is_expired(&self, rule: &Rule, metric: &str) -> bool {
+    pub(in crate::alarms) fn is_expired(&self, rule: &Rule, metric: &str) -> bool {
         self.expired().iter().any(|mark| mark.key() == (&rule.name, metric))
     }
 
     /// Whether a value has expired without which the rule has no verdict.
     #[inline]
-    pub(super) fn lacks_grounds(&self, rule: &Rule) -> bool {
+    pub(in crate::alarms) fn lacks_grounds(&self, rule: &Rule) -> bool {
         let is_awaited = |metric: &str| metric == OWN_METRIC || rule.awaited_metrics.iter().any(|it| it == metric);
         self.expired().iter().any(|mark| mark.rule == rule.name && is_awaited(&mark.metric))
     }
 
-    pub(super) fn mark_expired(&mut self, rule: &Rule, metric: &str, withdrawn_ms: i64) {
+    pub(in crate::alarms) fn mark_expired(&mut self, rule: &Rule, metric: &str, withdrawn_ms: i64) {
         let Expired(all) = &mut **self.expired.get_or_insert_default();
         match all.binary_search_by(|mark| mark.key().cmp(&(&rule.name, metric))) {
             Ok(index) => all[index].withdrawn_ms = all[index].withdrawn_ms.max(withdrawn_ms),
@@ -72,12 +72,12 @@ impl Subject {
 
     /// Lets a metric count again, for a reading with this time.
     #[inline]
-    pub(super) fn renew(&mut self, metric: &str, time_ms: i64) {
+    pub(in crate::alarms) fn renew(&mut self, metric: &str, time_ms: i64) {
         self.end_expiry(|mark| mark.metric == metric && mark.withdrawn_ms <= time_ms);
     }
 
     #[inline]
-    pub(super) fn end_expiry(&mut self, is_over: impl Fn(&Mark) -> bool) {
+    pub(in crate::alarms) fn end_expiry(&mut self, is_over: impl Fn(&Mark) -> bool) {
         if let Some(expired) = &mut self.expired {
             expired.0.retain(|mark| !is_over(mark));
             self.expired.take_if(|expired| expired.0.is_empty());
@@ -86,7 +86,7 @@ impl Subject {
 
     /// The values that a rule on latest values can read.
     #[inline]
-    pub(super) fn latest_for(&self, rule: &Rule) -> Option<Cow<'_, Latest>> {
+    pub(in crate::alarms) fn latest_for(&self, rule: &Rule) -> Option<Cow<'_, Latest>> {
         let mut latest = Cow::Borrowed(self.latest.as_deref().filter(|_| rule.kind == Kind::Latest)?);
         if self.expired.is_some() {
             latest.to_mut().values.retain(|held| !self.is_expired(rule, &held.metric));
@@ -94,17 +94,21 @@ impl Subject {
         Some(latest)
     }
 
-    pub(super) fn value_of(&self, metric: &str) -> Option<Followed> {
+    pub(in crate::alarms) fn value_of(&self, metric: &str) -> Option<Followed> {
         if metric == OWN_METRIC { self.followed } else { self.latest.as_ref()?.get(metric) }
     }
 
     /// The value that shows the device's time to a rule on latest values.
-    pub(super) fn newest_value(&self, rule: &Rule) -> Option<Followed> {
+    pub(in crate::alarms) fn newest_value(&self, rule: &Rule) -> Option<Followed> {
         let values = rule.latest_metrics.iter().filter_map(|metric| self.value_of(metric));
         values.max_by_key(|value| (value.time_ms, value.arrival_ms))
     }
 
-    pub(super) fn ageing<'a>(&self, rule: &'a Rule, wait_end: WaitEnd<'_>) -> impl Iterator<Item = Ageing<'a>> {
+    pub(in crate::alarms) fn ageing<'a>(
+        &self,
+        rule: &'a Rule,
+        wait_end: WaitEnd<'_>,
+    ) -> impl Iterator<Item = Ageing<'a>> {
         rule.ages.iter().filter(|(metric, _)| !self.is_expired(rule, metric)).filter_map(move |(metric, age_ms)| {
             let Followed { time_ms, arrival_ms, .. } = self.value_of(metric)?;
             let mut due_ms = wait_end(arrival_ms, *age_ms);
