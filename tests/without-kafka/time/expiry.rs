@@ -34,6 +34,19 @@ fn an_alarm_expires_without_clear_for_and_can_be_raised_again() {
 }
 
 #[test]
+fn the_timers_of_a_fleet_share_no_budget_of_steps() {
+    // Over 200 steps for each evaluation, of the 1,000,000 that the alarms may spend on one record.
+    let long = format!("!device.contains('{}')", "x".repeat(3_900));
+    let keys = format!("raise = \"!has(latest.b) && latest.a == 1 && {long}\"\nmax_age = {{ b = '10m' }}");
+    let mut partition = with_rule(&keys, RULES_VERSION);
+    for device in 0..6_000 {
+        partition.read(ms(0), &format!(r#"{{"device_id":"d{device}","ts":{},"a":1,"b":1}}"#, ms(0)));
+    }
+    partition.wait_until(11);
+    assert_eq!(partition.events.len(), 6_000);
+}
+
+#[test]
 fn a_duration_needs_a_value_that_lasts_beyond_it() {
     for condition in ["value == 1", "latest.a == 1"] {
         let keys = |wait| format!("raise = '{condition}'\nfor = '{wait}'\nmax_age = '10m'");

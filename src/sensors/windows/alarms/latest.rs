@@ -128,7 +128,10 @@ impl Latest {
     /// The first metric that a rule waits for, if another has a value.
     pub(super) fn first_missing<'a>(&self, metrics: &[String], awaited: &'a [String]) -> Option<&'a String> {
         let has_value = |metric: &String| self.get(metric).is_some();
-        awaited.iter().find(|metric| !has_value(metric)).filter(|_| metrics.iter().any(has_value))
+        if !metrics.iter().any(has_value) {
+            return None;
+        }
+        awaited.iter().find(|metric| !has_value(metric))
     }
 
     /// The JSON object of the values of these metrics.

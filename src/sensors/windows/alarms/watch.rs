@@ -34,7 +34,7 @@ pub(crate) trait Observer {
     /// The log time at which a wait for silence ends.
     fn silence_end_ms(&self, start_ms: i64, wait_ms: i64) -> i64;
 
-    /// No such wait ends later than this.
+    /// The log time up to which waits for silence may end. A silent topic holds it back.
     fn held_ms(&self) -> i64;
 }
 
@@ -103,12 +103,7 @@ impl<O: Observer> Watch<'_, O> {
                     if rule.has_max_age() && self.subject.alarm(rule).is_some() {
                         self.expire_before(rule, time_ms, heard.arrival_ms);
                     }
-                    if self
-                        .subject
-                        .expired()
-                        .iter()
-                        .any(|mark| mark.rule == rule.name && mark.withdrawn_ms > renewed_ms)
-                    {
+                    if self.subject.is_withdrawn_after(rule, renewed_ms) {
                         continue;
                     }
                     if self.subject.duration_end_ms(rule).is_some_and(|end_ms| end_ms <= time_ms) {

@@ -31,7 +31,7 @@ impl Mark {
     }
 }
 
-/// Gives the log time at which a wait ends that has this start and this length. Outages stop it.
+/// Returns the log time at which a wait ends, given its start and its length. The wait pauses during outages.
 pub(crate) type WaitEnd<'a> = &'a dyn Fn(i64, i64) -> i64;
 
 /// A value that still counts for a rule, and will expire.
@@ -40,7 +40,7 @@ pub(in crate::alarms) struct Ageing<'a> {
     pub(in crate::alarms) metric: &'a str,
     /// Its time plus `max_age`, which is the time of the event.
     pub(in crate::alarms) end_ms: i64,
-    /// The same plus the outages since its arrival. It expires when the device's time is later.
+    /// `end_ms` plus the outages since its arrival. The value expires when the device's time passes this.
     pub(in crate::alarms) valid_until_ms: i64,
     /// The log time at which it expires.
     pub(in crate::alarms) due_ms: i64,
@@ -53,6 +53,12 @@ impl Subject {
 
     pub(in crate::alarms) fn is_expired(&self, rule: &Rule, metric: &str) -> bool {
         self.expired().iter().any(|mark| mark.key() == (&rule.name, metric))
+    }
+
+    /// Whether the device has said after this time that it has no value for the rule.
+    #[inline]
+    pub(in crate::alarms) fn is_withdrawn_after(&self, rule: &Rule, time_ms: i64) -> bool {
+        self.expired().iter().any(|mark| mark.rule == rule.name && mark.withdrawn_ms > time_ms)
     }
 
     /// Whether a value has expired without which the rule has no verdict.
@@ -87,8 +93,11 @@ impl Subject {
     /// The values that a rule on latest values can read.
     #[inline]
     pub(in crate::alarms) fn latest_for(&self, rule: &Rule) -> Option<Cow<'_, Latest>> {
-        let mut latest = Cow::Borrowed(self.latest.as_deref().filter(|_| rule.kind == Kind::Latest)?);
-        if self.expired.is_some() {
+        if rule.kind != Kind::Latest {
+            return None;
+        }
+        let mut latest = Cow::Borrowed(self.latest.as_deref()?);
+        if self.expired().iter().any(|mark| mark.rule == rule.name) {
             latest.to_mut().values.retain(|held| !self.is_expired(rule, &held.metric));
         }
         Some(latest)
@@ -100,8 +109,7 @@ impl Subject {
 
     /// The value that shows the device's time to a rule on latest values.
     pub(in crate::alarms) fn newest_value(&self, rule: &Rule) -> Option<Followed> {
-        let values = rule.latest_metrics.iter().filter_map(|metric| self.value_of(metric));
-        values.max_by_key(|value| (value.time_ms, value.arrival_ms))
+        self.latest.as_ref()?.newest(&rule.latest_metrics, &[])
     }
 
     pub(in crate::alarms) fn ageing<'a>(

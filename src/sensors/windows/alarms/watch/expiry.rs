@@ -1,5 +1,7 @@
 //! What happens to the alarms of a subject when a value expires. SEMANTICS 11.
 
+use hotspare_readings::expression::RecordBudget;
+
 use super::{Cause, Observer, Watch};
 use crate::alarms::order::Heard;
 use crate::alarms::rules::{Kind, Rule};
@@ -20,16 +22,19 @@ impl<O: Observer> Watch<'_, O> {
         }
     }
 
+    /// Lets the values expire whose timer is due at the log time `due_ms`.
     pub(crate) fn pass_expiry(&mut self, rule: &Rule, due_ms: i64) {
         // Values with the same time expire together, even if they have arrived one after the other.
         let due = self.ageing(rule).into_iter().filter(|value| value.due_ms <= due_ms);
         if let Some(end_ms) = due.map(|value| value.end_ms).max() {
             self.expire(rule, |value| value.end_ms == end_ms || value.due_ms <= due_ms);
-            self.judge_rest(rule, end_ms, due_ms);
+            // A timer belongs to no record, so it must not use what the last record has left of its budget.
+            let budget = &RecordBudget::default();
+            Watch { budget, subject: self.subject, observer: self.observer, ..*self }.judge_rest(rule, end_ms, due_ms);
         }
     }
 
-    /// Call it before held values are judged by a new rule or a new row. No timer need have watched them.
+    /// Lets the values expire that are too old at `now_ms`. A new rule or a new row must call it first, because it had no timer.
     pub(super) fn expire_by(&mut self, rule: &Rule, now_ms: i64) {
         if rule.has_max_age() {
             let until_ms = now_ms.min(self.observer.held_ms());
@@ -81,6 +86,7 @@ impl<O: Observer> Watch<'_, O> {
         }
     }
 
+    /// Judges a rule on latest values again, without the values that have expired.
     fn judge_rest(&mut self, rule: &Rule, time_ms: i64, arrival_ms: i64) {
         if rule.kind == Kind::Latest {
             self.judge_values(rule, time_ms, arrival_ms);
