@@ -21,6 +21,7 @@
 //! - [`shape`] builds JSON records in the layout that an `[input]` section expects.
 
 mod account;
+mod constant;
 pub mod device_table;
 pub mod infer;
 pub mod proposal;

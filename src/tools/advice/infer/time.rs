@@ -1,7 +1,5 @@
 //! Infers the time field, its unit and its zone.
 
-use std::collections::BTreeMap;
-
 use hotspare_readings::timestamp;
 use hotspare_readings::timestamp::TimeError;
 use hotspare_readings::{TimeUnit, notation, number};
@@ -11,6 +9,7 @@ use super::field::{Field, Fields, has_word, is_within, last_token, normalized, p
 use super::names;
 use super::structure::{Body, Part, View};
 use super::zone::{self, Zone};
+use crate::constant::is_constant_per_device;
 
 /// Names of time fields, most reliable first.
 const TIME_NAMES: &str = "\
@@ -219,7 +218,9 @@ fn candidates<'f>(
         let with_month = field.texts.iter().filter(|(text, _)| notation::format_of(text.trim()).is_some());
         let month_names: usize = with_month.map(|(_, count)| *count).sum();
         let needs_month_names = stats.times.saturating_sub(month_names) * 2 <= texts;
-        if needs_month_names && is_constant(view, from, pointer, device_of) {
+        let dates =
+            view.bodies.iter().filter_map(|body| Some((device_of(body), body.record_index, body.at(from, pointer)?)));
+        if needs_month_names && is_constant_per_device(dates) {
             return None;
         }
         let is_metadata = field.is_in_array || names::is_about_message(pointer);
@@ -230,21 +231,6 @@ fn candidates<'f>(
         Some(Candidate { from, pointer, field, fields, stats, needs_month_names, rank })
     };
     fields.in_order().into_iter().filter_map(of).collect()
-}
-
-/// Whether some device has several records, and the field changes for no device.
-fn is_constant(view: &View<'_>, from: Part, pointer: &str, device_of: DeviceOf<'_>) -> bool {
-    let mut firsts = BTreeMap::new();
-    let mut is_repeated = false;
-    for body in &view.bodies {
-        let Some(value) = body.at(from, pointer) else { continue };
-        let (first_value, first_record) = *firsts.entry(device_of(body)).or_insert((value, body.record_index));
-        if first_value != value {
-            return false;
-        }
-        is_repeated |= first_record != body.record_index;
-    }
-    is_repeated
 }
 
 /// Whether most times are near their Kafka timestamps. `None` if the sample has no timestamps.

@@ -1,6 +1,5 @@
 //! Finds the header and the data rows of a CSV file, and normalizes its dates and numbers.
 
-use std::collections::BTreeMap;
 use std::io::Read;
 
 use hotspare_device_table::spreadsheet::{self, is_number, trimmed};
@@ -8,6 +7,7 @@ use hotspare_readings::notation;
 use hotspare_windows::devices::simplified_name;
 
 use super::cells::{DateCell, is_clock, is_date_only, is_epoch};
+use crate::constant::is_constant_per_device;
 
 pub(super) const NO_TIMES: &str = "no column holds times. Write times as 2024-03-05 10:00:00, or as Unix times with all \
     their digits, and separate the columns with commas, semicolons or tabs";
@@ -161,15 +161,10 @@ impl Sheet {
 
     /// Whether some device has several rows, and the column changes for no device. The columns `devices` name the device.
     pub(super) fn is_constant(&self, index: usize, devices: &[usize]) -> bool {
-        let mut firsts = BTreeMap::new();
-        for row in &self.rows {
+        is_constant_per_device(self.rows.iter().enumerate().map(|(number, row)| {
             let device = Vec::from_iter(devices.iter().map(|column| row.cells[*column].as_str()));
-            let cell = row.cells[index].as_str();
-            if *firsts.entry(device).or_insert(cell) != cell {
-                return false;
-            }
-        }
-        firsts.len() < self.rows.len()
+            (device, number, row.cells[index].as_str())
+        }))
     }
 
     /// Converts a column to ISO 8601 or Unix times. A date takes its time of day from the only column that has one.
