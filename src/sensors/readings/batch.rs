@@ -8,7 +8,6 @@ mod repeated_hour;
 use std::cell::Cell;
 use std::hash::{BuildHasher as _, RandomState};
 
-use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::mapping::evidence::copies::{Content, Copies, RETAINED_MAX, Texts};
@@ -26,30 +25,37 @@ pub struct TimeOrder {
 #[derive(Debug)]
 pub(crate) struct Batch {
     copies: Copies,
-    /// The hash of each series, and its last time so far.
-    last_times: HashTable<(u64, i64)>,
+    /// The hash of each series, and its last time so far, with linear probing. A hash of 0 marks a free slot.
+    /// A general hash table makes the search a quarter slower.
+    last_times: Vec<(u64, i64)>,
     seed: u64,
 }
 
 impl Batch {
     fn new() -> Self {
-        Self { copies: Copies::default(), last_times: HashTable::new(), seed: RandomState::new().hash_one(0) }
+        Self { copies: Copies::default(), last_times: Vec::new(), seed: RandomState::new().hash_one(0) }
     }
 
     /// Whether the times of some series may fall. Equal hashes of two series cost only time.
+    #[inline(never)]
     fn may_be_unordered(&mut self) -> bool {
         let timed = || self.copies.entries().iter().filter(|entry| entry.has_time());
         if timed().is_sorted_by_key(|entry| entry.time_ms) {
             return false;
         }
+        let slots = (2 * self.copies.entries().len()).next_power_of_two();
         let last_times = &mut self.last_times;
         last_times.clear();
-        last_times.shrink_to(RETAINED_MAX, |(hash, _)| *hash);
+        last_times.shrink_to(RETAINED_MAX);
+        last_times.resize(slots, (0, i64::MIN));
         timed().any(|entry| {
-            let hash = xxh3_64_with_seed(self.copies.series_of(entry).0, self.seed);
-            let found = last_times.entry(hash, |(other, _)| *other == hash, |(other, _)| *other);
-            let (_, last_ms) = found.or_insert((hash, i64::MIN)).into_mut();
-            std::mem::replace(last_ms, entry.time_ms) > entry.time_ms
+            let hash = xxh3_64_with_seed(self.copies.series_of(entry).0, self.seed) | 1 << 63;
+            let mut index = hash as usize & (slots - 1);
+            while ![0, hash].contains(&last_times[index].0) {
+                index = (index + 1) & (slots - 1);
+            }
+            let (_, last_ms) = std::mem::replace(&mut last_times[index], (hash, entry.time_ms));
+            last_ms > entry.time_ms
         })
     }
 
@@ -85,10 +91,9 @@ impl Batch {
         order
     }
 
-    /// Visits the candidates in order, and empties the batch.
+    /// Visits the candidates in this order, or as they are listed if it is empty. Then empties the batch.
     #[inline(never)]
-    fn drain(&mut self, trusted_until_ms: i64, visit: &mut impl FnMut(&Candidate<'_>)) {
-        let order = if self.may_be_unordered() { self.order(trusted_until_ms) } else { Vec::new() };
+    fn drain(&mut self, order: &[usize], visit: &mut impl FnMut(&Candidate<'_>)) {
         for place in 0..self.copies.entries().len() {
             visit(&self.copies.candidate(order.get(place).copied().unwrap_or(place)));
         }
@@ -137,10 +142,14 @@ impl Reader {
         if let Some(order) = order
             && has_several_times.get()
         {
-            if repeated_hour::is_recent(&input.settings, record.timestamp_ms) {
-                self.read_repeated_hour((earlier, input), record, &mut batch);
+            let mut places = Vec::new();
+            if batch.may_be_unordered() {
+                if repeated_hour::is_recent(&input.settings, record.timestamp_ms) {
+                    self.read_repeated_hour((earlier, input), record, &mut batch);
+                }
+                places = batch.order(order.trusted_until_ms);
             }
-            batch.drain(order.trusted_until_ms, &mut visit);
+            batch.drain(&places, &mut visit);
         }
         self.batch = Some(batch);
     }

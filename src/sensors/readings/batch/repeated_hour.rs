@@ -18,41 +18,52 @@ pub(super) fn is_recent(settings: &InputSettings, timestamp_ms: i64) -> bool {
     matches!((offset_at(-8 * 24 * HOUR_MS), offset_at(REPEATED_MAX_MS)), (Ok(before), Ok(after)) if before > after)
 }
 
-/// A reading's index in the record, its time, and its earlier meaning. For most times the two are equal.
-type Meanings = (usize, i64, i64);
+/// The two instants that a reading's local time can mean. For most times they are equal.
+#[derive(Clone, Copy)]
+struct Meanings {
+    /// The reading's index in the record.
+    index: usize,
+    earlier_ms: i64,
+    later_ms: i64,
+}
 
 /// The readings before the first fall, if the times never fall once these have their earlier meaning.
 fn first_pass(series: &[Meanings]) -> Option<&[Meanings]> {
-    let (first, rest) = series.split_at(1 + series.windows(2).position(|pair| pair[0].1 > pair[1].1)?);
-    let (&(_, later_ms, earlier_ms), &(_, next_ms, _)) = (first.last()?, rest.first()?);
+    let fall = series.windows(2).position(|pair| pair[0].later_ms > pair[1].later_ms)?;
+    let (first, rest) = series.split_at(fall + 1);
+    let (last, next) = (first.last()?, rest.first()?);
     // A smaller fall looks more like two readings that have swapped.
-    let is_clock_change = later_ms - next_ms >= next_ms - earlier_ms;
-    let times_ms = first.iter().map(|(.., earlier_ms)| earlier_ms).chain(rest.iter().map(|(_, time_ms, _)| time_ms));
+    let is_clock_change = last.later_ms - next.later_ms >= next.later_ms - last.earlier_ms;
+    let times_ms = first.iter().map(|time| time.earlier_ms).chain(rest.iter().map(|time| time.later_ms));
     (is_clock_change && times_ms.is_sorted()).then_some(first)
 }
 
 impl Batch {
     /// `earlier` has the same candidates, with the earlier meaning of each local time.
     pub(super) fn find_first_pass(&mut self, earlier: &Copies) {
-        let entries = self.copies.entries();
-        let meanings = |index: &usize| {
-            let entry = Some(&entries[*index]).filter(|entry| entry.has_time())?;
-            let is_repeated =
-                |ms: &i64| !entry.is_time_replaced && (1..=REPEATED_MAX_MS).contains(&(entry.time_ms - ms));
-            let earlier_ms = Some(&earlier.entries()[*index]).filter(|it| it.has_time()).map(|it| it.time_ms);
-            Some((*index, entry.time_ms, earlier_ms.filter(is_repeated).unwrap_or(entry.time_ms)))
-        };
         let mut found = Vec::new();
         self.for_each_series(|places| {
-            let listed = Vec::from_iter(places.iter().filter_map(meanings));
+            let listed = Vec::from_iter(places.iter().filter_map(|index| self.meanings(*index, earlier)));
             let reversed = Vec::from_iter(listed.iter().rev().copied());
-            let is_sorted = |series: &[Meanings]| series.is_sorted_by_key(|(_, time_ms, _)| *time_ms);
+            let is_sorted = |series: &[Meanings]| series.is_sorted_by_key(|time| time.later_ms);
             if !is_sorted(&listed) && !is_sorted(&reversed) {
                 found.extend_from_slice(first_pass(&listed).or_else(|| first_pass(&reversed)).unwrap_or_default());
             }
         });
-        for (index, _, earlier_ms) in found {
-            self.copies.set_time(index, earlier_ms);
+        for time in found {
+            self.copies.set_time(time.index, time.earlier_ms);
         }
+    }
+
+    fn meanings(&self, index: usize, earlier: &Copies) -> Option<Meanings> {
+        let (later, earlier) = (&self.copies.entries()[index], &earlier.entries()[index]);
+        if !later.has_time() {
+            return None;
+        }
+        let is_repeated = earlier.has_time()
+            && !later.is_time_replaced
+            && (1..=REPEATED_MAX_MS).contains(&(later.time_ms - earlier.time_ms));
+        let earlier_ms = if is_repeated { earlier.time_ms } else { later.time_ms };
+        Some(Meanings { index, earlier_ms, later_ms: later.time_ms })
     }
 }
