@@ -1,9 +1,7 @@
-//! Decides from node reports whether a replica can take over and whether a partition is making progress. The planner,
-//! preflight checks, `can-stop`, status and metrics all use these pure functions.
+//! Decides from node reports whether a replica can take over. The planner, preflight checks, `can-stop`, status and metrics all use
+//! these pure functions.
 
-use hotspare_types::{Offset, PartitionId, ProblemReport, ReplicaReport, Role, Wait, WaitingOn};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use hotspare_types::{PartitionId, ReplicaReport, Role};
 
 use crate::blame::own_broken_path;
 use crate::compat::is_too_old;
@@ -16,12 +14,6 @@ use crate::view::{Liveness, NodeView, PartitionView, View};
 pub const WARM_LAG_MS_MAX: i64 = 1_000;
 /// A standby that has not heard from the changelog for this long cannot take over, even if it knows of no lag.
 const UNFOLLOWED_MS: u64 = 5_000;
-/// Input that waits this long without a commit is an outage in the status. A Kafka leader election takes less time.
-pub const STANDSTILL_MS: u64 = 10_000;
-/// An active whose loop has not turned for this long is an outage. Kafka calls do not count, so the limit is lower.
-const STUCK_MS: u64 = 3_000;
-/// Replaces these limits after a failover or a Kafka outage, when the partition has yet to show that it works.
-pub(crate) const RELAPSE_MS: u64 = 1_000;
 
 /// What decides whether a node can take over a partition.
 #[derive(Clone, Copy, Debug)]
@@ -165,128 +157,4 @@ pub fn kafka_obstacle(view: &View, node: &NodeView) -> Option<String> {
         path.for_ms / 1000,
         path.error
     ))
-}
-
-/// Whether a partition is being processed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum PartitionState {
-    /// The active is running.
-    Active,
-    /// A replica is becoming active, and has not made its first commit yet.
-    Promoting,
-    /// No node is processing the partition.
-    NoActive,
-    /// This process has no current report from the active.
-    Unknown,
-}
-
-#[must_use]
-pub fn partition_state(view: &View, partition: &PartitionView) -> PartitionState {
-    working_node(view, partition).map_or(PartitionState::NoActive, |node| state_on(node, partition))
-}
-
-/// The node that is meant to process a partition now. During a switchover, the old active works until its successor is ready.
-pub fn working_node<'a>(view: &'a View, partition: &PartitionView) -> Option<&'a NodeView> {
-    let old = partition.handover_from.and_then(|id| view.node(id));
-    old.filter(|old| state_on(old, partition) == PartitionState::Active).or_else(|| view.node(partition.active?))
-}
-
-/// Treats a suspect node as live for a while, because its active keeps working until it is fenced.
-fn state_on(node: &NodeView, partition: &PartitionView) -> PartitionState {
-    match node.state {
-        Liveness::Unknown => PartitionState::Unknown,
-        Liveness::Suspect if node.last_heard_ms.is_some_and(|ms| ms >= STUCK_MS) => PartitionState::Unknown,
-        Liveness::Dead | Liveness::Stopped => PartitionState::NoActive,
-        Liveness::Live | Liveness::Suspect => match replica_on(node, partition.partition) {
-            None => PartitionState::Unknown,
-            Some(replica) if replica.barred => PartitionState::NoActive,
-            Some(replica) if replica.awaits_first_commit && !partition.confirmed => PartitionState::Promoting,
-            Some(replica) => match replica.role {
-                Role::Active => PartitionState::Active,
-                Role::Promoting | Role::Standby => PartitionState::Promoting,
-                Role::Restoring | Role::Fenced | Role::Divergent => PartitionState::NoActive,
-            },
-        },
-    }
-}
-
-pub(crate) fn replica_on(node: &NodeView, partition: PartitionId) -> Option<&ReplicaReport> {
-    node.report.as_ref()?.replica(partition)
-}
-
-/// The live node that is reseeding the changelog of a partition, if any.
-#[must_use]
-pub fn reseeding_node<'a>(view: &'a View, partition: &PartitionView) -> Option<&'a NodeView> {
-    let active = view.node(partition.active?)?;
-    let is_reseeding = active.state == Liveness::Live && replica_on(active, partition.partition)?.reseeding;
-    is_reseeding.then_some(active)
-}
-
-/// The first problem that a replica of the partition reports, starting with the active.
-#[must_use]
-pub fn partition_problem(view: &View, partition: &PartitionView) -> Option<ProblemReport> {
-    let holders = partition.active.into_iter().chain(partition.standbys.iter().copied());
-    let mut nodes = holders.filter_map(|id| view.node(id));
-    nodes.find_map(|node| {
-        let replica = replica_on(node, partition.partition)?;
-        Some(replica.problem_code.unwrap_or_default().report(replica.problem.as_ref()?))
-    })
-}
-
-/// Why an active is not making progress on its input.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum InputStall {
-    /// Input is waiting, but none has been committed for `for_ms`.
-    Standstill {
-        for_ms: u64,
-        /// The problem that the active or its node reports.
-        cause: Option<String>,
-    },
-    /// No fetch of the input has succeeded for `for_ms`, so nobody knows whether input is waiting.
-    Unreadable { for_ms: u64, cause: Option<String> },
-    /// An input producer has an open transaction, which blocks all later records.
-    OpenTransaction {
-        /// The first offset of the open transaction in the input partition.
-        offset: Offset,
-        for_ms: u64,
-    },
-}
-
-/// Returns the partition's stall if it has lasted long enough to count as an outage.
-#[must_use]
-pub fn input_stall(view: &View, partition: &PartitionView) -> Option<InputStall> {
-    let active = partition.active.and_then(|id| view.node(id))?;
-    let replica = replica_on(active, partition.partition)?;
-    if replica.role != Role::Active || replica.reseeding {
-        return None;
-    }
-    // The reported durations end when the report was sent, so add the time since then.
-    let now = |ms: u64| ms.saturating_add(active.last_heard_ms.unwrap_or(0));
-    let cause = || replica.problem.clone().or_else(|| active.report.as_ref()?.kafka_problem.clone());
-    match replica.wait().map(|wait| (wait.on, now(wait.for_ms))) {
-        Some((WaitingOn::Input, for_ms @ Wait::UNREADABLE_MS..)) => {
-            return Some(InputStall::Unreadable { for_ms, cause: cause() });
-        }
-        Some((_, for_ms @ STANDSTILL_MS..)) => return Some(InputStall::Standstill { for_ms, cause: cause() }),
-        _ => {}
-    }
-    let stuck_ms = if partition.failovers_recent > 0 { RELAPSE_MS } else { STUCK_MS };
-    if replica.loop_age_ms >= stuck_ms {
-        let offset = replica.next_input.unwrap_or_default();
-        let stuck = || format!("the active on {} is stuck at or after input offset {offset}", active.slot);
-        let cause = Some(replica.problem.clone().unwrap_or_else(stuck));
-        return Some(InputStall::Standstill { for_ms: now(replica.loop_age_ms), cause });
-    }
-    if replica.standstill_ms >= STANDSTILL_MS {
-        return Some(InputStall::Standstill { for_ms: now(replica.standstill_ms), cause: cause() });
-    }
-    let open = replica.open_transaction.as_ref().filter(|open| now(open.for_ms) >= STANDSTILL_MS)?;
-    Some(InputStall::OpenTransaction { offset: open.offset, for_ms: now(open.for_ms) })
-}
-
-/// What the active of a partition waits for, as of its last report.
-#[must_use]
-pub fn active_wait(view: &View, partition: &PartitionView) -> Option<Wait> {
-    replica_on(view.node(partition.active?)?, partition.partition)?.wait()
 }

@@ -20,7 +20,7 @@
 //!
 //! - [`state`] is the Raft state: nodes, partitions and operations. [`operation`] defines what operators can request.
 //! - `planner/placement/` computes the wanted layout of the replicas, and a safe step towards that layout.
-//! - [`health`] alone decides whether a replica may take over and whether a partition works.
+//! - [`condition`] alone decides whether a partition works, and [`health`] whether a replica may take over.
 //! - [`blame`] decides whether trouble with Kafka is a node's fault or Kafka's.
 //! - [`quorum`] decides which voters count towards a quorum. [`probation`] decides which nodes get no partition back yet.
 //! - [`downtime`] turns evidence into the time for which a partition was down.
@@ -32,6 +32,7 @@ pub mod blame;
 pub mod can_stop;
 pub mod capacity;
 pub mod compat;
+pub mod condition;
 pub mod detector;
 pub mod downtime;
 pub mod drill;

@@ -16,6 +16,7 @@ use crate::tuning::Tuning;
 use crate::view::Liveness;
 
 mod candidates;
+mod inaction;
 mod loads;
 mod membership;
 mod operations;
@@ -29,6 +30,7 @@ mod tests;
 mod withhold;
 
 use candidates::{Choice, choose};
+pub use inaction::Inaction;
 use loads::Loads;
 pub use membership::{MembershipChange, next_change};
 pub use placement::shortfall;
@@ -49,6 +51,8 @@ pub struct Plan {
     pub last_signs: BTreeMap<(PartitionId, Epoch), Moment>,
     /// Changes of active that are needed but blocked.
     pub withheld: Vec<Withheld>,
+    /// Why each other partition gets no order. Those without a stall are left out.
+    pub inaction: BTreeMap<PartitionId, Inaction>,
     /// Problems that need an operator's attention.
     pub problems: Vec<ProblemReport>,
     /// Partitions whose promotion timeout is suspended because Kafka is down, any other node would wait too, or no replica
@@ -173,13 +177,19 @@ pub fn plan(survey: &Survey<'_>, state: &State, tuning: &Tuning) -> Plan {
     let busy_nodes = promotions::busy_nodes(survey);
     let trouble = survey.kafka_trouble();
     for (partition, entry) in state.partitions.iter().filter(|(_, entry)| !entry.is_new()) {
-        let is_wait_shared = trouble.affects(*partition) || stall::is_shared(survey, state, *partition, entry);
-        if is_kafka_down || is_wait_shared || promotions::is_starting(survey, *partition, entry, &busy_nodes) {
+        let shared_wait = stall::why_shared(survey, state, *partition, entry, &trouble);
+        if is_kafka_down || shared_wait.is_some() || promotions::is_starting(survey, *partition, entry, &busy_nodes) {
             plan.timeouts_suspended.push(*partition);
         }
-        let Some(trigger) = find_trigger(survey, state, *partition, entry, is_wait_shared, tuning) else {
-            withhold::clear(*partition, entry, &mut plan);
-            continue;
+        let trigger = match find_trigger(survey, state, *partition, entry, shared_wait, tuning) {
+            Ok(trigger) => trigger,
+            Err(reason) => {
+                if reason != Inaction::NoStall {
+                    plan.inaction.insert(*partition, reason);
+                }
+                withhold::clear(*partition, entry, &mut plan);
+                continue;
+            }
         };
         if trigger.kind == EventKind::Switchover && matches!(trigger.reason, Reason::Drain | Reason::Operator) {
             if moves >= tuning.moves_max {
@@ -272,17 +282,17 @@ fn place_new_partitions(survey: &Survey<'_>, state: &State, tuning: &Tuning, pla
     placement::initial(survey, state, &Vec::from_iter((0..count).map(PartitionId)), tuning, plan);
 }
 
-/// Returns the reason why a partition needs a new promotion order, if it does. With `is_wait_shared`, a mere wait is no reason.
+/// Returns why a partition needs a new promotion order, or why it gets none. With a `shared_wait`, a mere wait is no reason.
 fn find_trigger(
     survey: &Survey<'_>,
     state: &State,
     partition: PartitionId,
     entry: &Partition,
-    is_wait_shared: bool,
+    shared_wait: Option<Inaction>,
     tuning: &Tuning,
-) -> Option<Trigger> {
+) -> Result<Trigger, Inaction> {
     if let Some(intent) = operations::failover(state, partition) {
-        return Some(Trigger { proved: true, intent, ..Trigger::new(EventKind::Failover, Reason::Operator) });
+        return Ok(Trigger { proved: true, intent, ..Trigger::new(EventKind::Failover, Reason::Operator) });
     }
     let Some(active) = entry.active else {
         let trigger = if entry.epoch == Epoch(0) {
@@ -290,9 +300,9 @@ fn find_trigger(
         } else {
             Trigger::new(EventKind::Failover, Reason::ProcessDead)
         };
-        return Some(Trigger { proved: true, ..trigger });
+        return Ok(Trigger { proved: true, ..trigger });
     };
-    let seen = survey.nodes.get(&active)?;
+    let seen = survey.nodes.get(&active).ok_or(Inaction::NoReport)?;
     let verdict = |incarnation: u64| {
         let known = seen.verdicts.iter().find(|v| v.incarnation == incarnation || incarnation == 0);
         known.map(|v| (*v).clone())
@@ -308,23 +318,23 @@ fn find_trigger(
             {
                 let reason = if was_shut_down { Reason::Shutdown } else { Reason::Silent };
                 let evidence = stall::still_commits(survey, state, partition, entry, silence.last_sign, tuning);
-                return Some(Trigger { verdict, evidence, ..Trigger::new(EventKind::Failover, reason) });
+                return Ok(Trigger { verdict, evidence, ..Trigger::new(EventKind::Failover, reason) });
             }
-            return Some(Trigger { verdict, ..ended });
+            return Ok(Trigger { verdict, ..ended });
         }
-        Liveness::Unknown | Liveness::Suspect => return None,
+        Liveness::Unknown | Liveness::Suspect => return Err(Inaction::Unconfirmed),
         Liveness::Live => {}
     }
     if seen.incarnation.is_some_and(|incarnation| incarnation != entry.active_incarnation) {
         if let Some(verdict) = verdict(entry.active_incarnation) {
-            return Some(Trigger { verdict: Some(verdict), ..ended });
+            return Ok(Trigger { verdict: Some(verdict), ..ended });
         }
         // A leader that has just started, perhaps on that very node, never saw the old process.
         let restart = Evidence { seen_by: state.slot_of(active), what: "new_incarnation".to_owned(), at_ms: 0.0 };
-        return Some(Trigger { evidence: vec![restart], ..ended });
+        return Ok(Trigger { evidence: vec![restart], ..ended });
     }
     if entry.floor >= entry.epoch || entry.stage == Stage::Superseded {
-        return Some(Trigger::new(EventKind::Failover, Reason::EpochJump));
+        return Ok(Trigger::new(EventKind::Failover, Reason::EpochJump));
     }
     let failed = match entry.stage {
         // The node keeps trying in the same epoch.
@@ -336,29 +346,30 @@ fn find_trigger(
             // The report of the outcome may still be on its way.
             let has_committed =
                 replica.is_some_and(|it| it.role == Role::Active && it.epoch == entry.epoch && !it.awaits_first_commit);
-            over && !has_committed && !is_wait_shared
+            over && !has_committed && shared_wait.is_none()
         }
         Stage::Confirmed | Stage::Superseded => false,
     };
     if failed {
-        return Some(Trigger::new(EventKind::Failover, Reason::PromotionFailed));
+        return Ok(Trigger::new(EventKind::Failover, Reason::PromotionFailed));
     }
-    if let Some(trigger) = stall::find_trigger(survey, state, partition, entry, is_wait_shared) {
-        return Some(trigger);
-    }
+    let inaction = match stall::find_trigger(survey, state, partition, entry, shared_wait) {
+        Ok(trigger) => return Ok(trigger),
+        Err(inaction) => inaction,
+    };
     if entry.stage == Stage::Confirmed
         && let Some(intent) = operations::switchover(state, partition)
     {
-        return Some(Trigger { intent, ..Trigger::new(EventKind::Switchover, Reason::Operator) });
+        return Ok(Trigger { intent, ..Trigger::new(EventKind::Switchover, Reason::Operator) });
     }
-    let node = state.nodes.get(&active)?;
+    let node = state.nodes.get(&active).ok_or(inaction)?;
     if node.stopping || seen.report().is_some_and(|r| r.stopping) {
-        return Some(Trigger::new(EventKind::Switchover, Reason::Shutdown));
+        return Ok(Trigger::new(EventKind::Switchover, Reason::Shutdown));
     }
     if node.drain.is_some() && entry.stage == Stage::Confirmed {
-        return Some(Trigger::new(EventKind::Switchover, Reason::Drain));
+        return Ok(Trigger::new(EventKind::Switchover, Reason::Drain));
     }
-    None
+    Err(inaction)
 }
 
 fn millis(duration: Duration) -> i64 {

@@ -4,10 +4,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hotspare_cluster_core::condition::of_view::{active_wait, working_node};
 use hotspare_cluster_core::detector::{Moment, ms, ms_between};
 use hotspare_cluster_core::downtime::ongoing::{downtime_ms, is_silent};
 use hotspare_cluster_core::downtime::tracker::{Sample, Stalls, Tracker};
-use hotspare_cluster_core::health::{active_wait, working_node};
 use hotspare_cluster_core::history::{StandstillCause, Statistics};
 use hotspare_cluster_core::kafka_outage::KafkaOutage;
 use hotspare_cluster_core::quorum::has_quorum;

@@ -1,20 +1,13 @@
 //! The downtime of a partition that is down now, by the nodes' reports.
 
-use hotspare_types::{Epoch, ReplicaReport, Role, Wait};
+use hotspare_types::{Epoch, Role, Wait};
 
 use super::{Evidence, Source, duration_ms};
-use crate::health::{
-    InputStall, PartitionState, RELAPSE_MS, active_wait, input_stall, partition_state, replica_on, reseeding_node,
-    working_node,
-};
+use crate::condition::of_view::{active_wait, condition, facts, replica_on, reseeding_node, working_node};
+use crate::condition::{Condition, Limits, RELAPSE_MS, resolve};
 use crate::history::whole_ms;
 use crate::kafka_outage::KafkaOutage;
-use crate::view::{Liveness, NodeView, PartitionView, View};
-
-/// After this much silence, the last report of a node no longer shows what its replicas do.
-const REPORT_AGE_MS_MAX: u64 = 1_000;
-/// Shorter waits are part of normal work. Longer ones that follow each other add up to an outage.
-const USUAL_WAIT_MS_MAX: u64 = 500;
+use crate::view::{NodeView, PartitionView, View};
 
 /// If the partition is not being processed, returns for at least how long. The result is 0 if the reports do not show that.
 #[must_use]
@@ -31,13 +24,13 @@ pub fn downtime_ms(view: &View, partition: &PartitionView) -> Option<u64> {
     let evidence = match working_node(view, partition) {
         None => vec![Source::NotRunning.aged(0)],
         Some(node) if is_silent(node) => Vec::from_iter(silence(view, partition, node)),
-        Some(node) => reported_evidence(view, partition, replica_on(node, partition.partition)),
+        Some(node) => reported_evidence(view, partition, node),
     };
     duration_ms(&evidence).map(whole_ms)
 }
 
 pub fn is_silent(node: &NodeView) -> bool {
-    node.state != Liveness::Live || node.last_heard_ms.is_none_or(|ms| ms >= REPORT_AGE_MS_MAX)
+    !Limits::HISTORY.is_heard(node.state, node.last_heard_ms.unwrap_or(u64::MAX))
 }
 
 /// The first reason for which the status shows an outage.
@@ -46,12 +39,14 @@ fn alarming_evidence(view: &View, partition: &PartitionView) -> Option<Evidence>
     if let Some(KafkaOutage::Ongoing { for_ms }) = kafka {
         return Some(Source::KafkaOutage.aged(for_ms));
     }
-    if let Some(InputStall::Standstill { for_ms, .. } | InputStall::Unreadable { for_ms, .. }) =
-        input_stall(view, partition)
+    let condition = condition(view, partition);
+    let replica = working_node(view, partition).and_then(|node| replica_on(node, partition.partition));
+    if let Some(stall) = condition.stall().filter(|stall| stall.is_fault())
+        && replica.is_some_and(|replica| replica.role == Role::Active)
     {
-        return Some(Source::InputStall.aged(for_ms));
+        return Some(Source::InputStall.aged(stall.for_ms));
     }
-    if matches!(partition_state(view, partition), PartitionState::NoActive | PartitionState::Promoting) {
+    if matches!(condition, Condition::NoActive(_) | Condition::Promoting(_)) {
         let heard_ms = partition.active.and_then(|id| view.node(id)?.last_heard_ms);
         return Some(Source::LastSign.aged(heard_ms.unwrap_or(0)));
     }
@@ -72,26 +67,21 @@ fn silence(view: &View, partition: &PartitionView, active: &NodeView) -> Option<
     let standbys = view.live_nodes().filter(|node| node.node_id != active.node_id);
     let commit_age_ms = standbys.filter_map(|node| replica_on(node, partition.partition)?.commit_age_ms).min();
     if let Some(age_ms) = commit_age_ms
-        && active.last_heard_ms.is_none_or(|heard_ms| age_ms + REPORT_AGE_MS_MAX / 2 < heard_ms)
+        && active.last_heard_ms.is_none_or(|heard_ms| age_ms + Limits::HISTORY.silence_ms / 2 < heard_ms)
     {
         return if age_ms >= Wait::OUTAGE_MS { Some(Source::LastSign.aged(age_ms)) } else { None };
     }
     Some(Source::LastSign.aged(active.last_heard_ms.unwrap_or(0)))
 }
 
-fn reported_evidence(view: &View, partition: &PartitionView, replica: Option<&ReplicaReport>) -> Vec<Evidence> {
-    let Some(replica) = replica else { return vec![Source::NotRunning.aged(0)] };
-    let mut evidence = Vec::new();
-    let mut waiting_ms = replica.wait().map_or(0, |wait| wait.for_ms);
-    // The loop of a standby also stands still while the changelog is unreadable, which does not stop the active.
-    if replica.role == Role::Active {
-        waiting_ms = waiting_ms.max(replica.loop_age_ms);
-    }
-    if waiting_ms >= USUAL_WAIT_MS_MAX {
-        evidence.push(Source::OwnWait.aged(waiting_ms));
-    }
+fn reported_evidence(view: &View, partition: &PartitionView, node: &NodeView) -> Vec<Evidence> {
+    let facts = facts(node, partition);
+    let condition = resolve(&facts, &Limits::HISTORY);
+    let mut evidence = Vec::from_iter(condition.stall().map(|stall| Source::OwnWait.aged(stall.for_ms)));
     // A Kafka outage counts from the live nodes' last contact, and only a running active knows whether a commit came later.
-    if partition_state(view, partition) == PartitionState::Active {
+    if let Some(replica) = facts.replica
+        && condition.has_active()
+    {
         let commit_age_ms = replica.commit_age_ms.unwrap_or(0);
         // The polls of all nodes can fail while commits succeed.
         let is_disproved = |sign: &Evidence| {

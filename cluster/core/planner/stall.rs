@@ -30,8 +30,9 @@ use std::time::Duration;
 
 use hotspare_types::{NodeId, PartitionId, Problem, ReplicaReport, Role, Wait, WaitingOn};
 
-use super::{NodeSurvey, Survey, Trigger};
-use crate::blame::{has_shared_refusal, own_broken_path, succeeds_where};
+use super::{Inaction, NodeSurvey, Survey, Trigger};
+use crate::blame::{KafkaTrouble, has_shared_refusal, own_broken_path, succeeds_where};
+use crate::condition::{Cause, Limits, Stall};
 use crate::detector::{Moment, ms, ms_between};
 use crate::health::check_ready;
 use crate::history::{EventKind, Evidence, HistoryEvent, Reason, Symptom};
@@ -47,29 +48,53 @@ const COMMIT_ROUND_TRIPS: u32 = 4;
 /// A probation can last for half an hour, but a successor that has never committed keeps trying only for this long.
 const PROMOTION_RETRIED_MS: u64 = 60_000;
 
-/// Returns a failover trigger if the live active is cut off from Kafka, stuck or stalled.
+/// Returns a failover trigger if the live active is cut off from Kafka, stuck or stalled. `shared_wait` is the result of [`why_shared`].
 pub(super) fn find_trigger(
     survey: &Survey<'_>,
     state: &State,
     partition: PartitionId,
     entry: &Partition,
-    is_wait_shared: bool,
-) -> Option<Trigger> {
+    shared_wait: Option<Inaction>,
+) -> Result<Trigger, Inaction> {
     if survey.kafka_outage().is_some() {
         // The waits that actives report include the outage, and Kafka does not bring back all partitions at once.
-        return None;
+        return Err(Inaction::KafkaOutage);
     }
-    let id = entry.active?;
-    let node = survey.nodes.get(&id)?;
-    let active = Active { survey, state, partition, entry, id, node, report: node.report()? };
-    let proven = active.cut_off().or_else(|| active.stuck()).or_else(|| active.bad_path());
-    if proven.is_some() || is_wait_shared { proven } else { active.unexplained() }
+    let active = Active::of(survey, state, partition, entry).ok_or(Inaction::NoReport)?;
+    if let Some(trigger) = active.cut_off() {
+        return Ok(trigger);
+    }
+    if active.stall().ok_or(Inaction::NoStall)?.cause == Cause::Loop {
+        return Ok(active.stuck());
+    }
+    hotspare_types::deliberate_bug!("stall_ignored", return Err(Inaction::NoStall));
+    let (wait, waited) = active.long_wait()?;
+    if let Some(trigger) = active.bad_path(wait, waited) {
+        return Ok(trigger);
+    }
+    match shared_wait {
+        Some(reason) => Err(reason),
+        None => active.unexplained(wait, waited),
+    }
 }
 
-/// Whether another node would have the same wait as the active: by the kind of the wait, or because a failover has not ended it.
-pub(super) fn is_shared(survey: &Survey<'_>, state: &State, partition: PartitionId, entry: &Partition) -> bool {
-    let Some(replica) = entry.active.and_then(|active| survey.replica(partition, active)) else { return false };
-    is_exempt(replica) || has_had_attempt(survey, state, partition, entry)
+/// Why another node would have the same wait as the active, if it would.
+pub(super) fn why_shared(
+    survey: &Survey<'_>,
+    state: &State,
+    partition: PartitionId,
+    entry: &Partition,
+    trouble: &KafkaTrouble,
+) -> Option<Inaction> {
+    if entry.active.and_then(|active| survey.replica(partition, active)).is_some_and(is_exempt) {
+        Some(Inaction::ExemptWait)
+    } else if trouble.affects(partition) {
+        Some(Inaction::KafkaAtFault)
+    } else if has_had_attempt(survey, state, partition, entry) {
+        Some(Inaction::Attempted)
+    } else {
+        None
+    }
 }
 
 /// Whether the replica waits for something that cannot depend on its node. A reseed would start over.
@@ -122,7 +147,22 @@ struct Active<'a> {
     report: &'a NodeReport,
 }
 
-impl Active<'_> {
+impl<'a> Active<'a> {
+    fn of(survey: &'a Survey<'a>, state: &'a State, partition: PartitionId, entry: &'a Partition) -> Option<Self> {
+        let id = entry.active?;
+        let node = survey.nodes.get(&id)?;
+        Some(Self { survey, state, partition, entry, id, node, report: node.report()? })
+    }
+
+    /// The active's delay, if it is longer than a leader change. Only `suspect_after` judges a pause of the whole process.
+    fn stall(&self) -> Option<Stall> {
+        let pause = self.node.recent_pause;
+        let has_tenure = self.entry.stage == Stage::Confirmed && self.running().is_some();
+        let stuck_after = has_tenure.then_some(self.survey.stuck_after + pause);
+        let limits = Limits::failover(self.survey.stalled_after * SLOWER_FACTOR + pause, stuck_after);
+        self.survey.condition(self.partition, self.entry, &limits).stall()
+    }
+
     /// No broker responds to the active's node.
     fn cut_off(&self) -> Option<Trigger> {
         // A node that has just started has had no response yet, and no replica.
@@ -132,66 +172,63 @@ impl Active<'_> {
             return None;
         }
         let what = format!("{} {} ms", Symptom::KafkaSilent.as_ref(), self.report.kafka_age_ms);
-        self.stall(silence, what, |standby| standby.report.broken_path(self.partition).is_none())
+        self.with_better_standby(silence, what, |standby| standby.report.broken_path(self.partition).is_none())
     }
 
     /// The active's loop does not turn, although it waits for nothing.
-    fn stuck(&self) -> Option<Trigger> {
-        let replica = self.running().filter(|replica| self.entry.stage == Stage::Confirmed && !replica.reseeding)?;
-        let age = self.without_pause(replica.loop_age_ms);
-        if age < self.survey.stuck_after {
-            return None;
-        }
-        Some(self.trigger(Reason::Stuck, age, format!("loop_stopped {} ms", replica.loop_age_ms)))
+    fn stuck(&self) -> Trigger {
+        let age_ms = self.running().map_or(0, |replica| replica.loop_age_ms);
+        self.trigger(Reason::Stuck, self.without_pause(age_ms), format!("loop_stopped {age_ms} ms"))
     }
 
     /// The active waits, and its node's probes fail where those of a standby succeed. A probe of the writes gets no error from a
     /// wrong broker, so the probes of the node's other partitions count too.
-    fn bad_path(&self) -> Option<Trigger> {
-        let (wait, waited) = self.long_wait()?;
+    fn bad_path(&self, wait: Wait, waited: Duration) -> Option<Trigger> {
         let of_node = || own_broken_path(self.report, &self.survey.aged_reports());
         let path = self.report.broken_path(self.partition).or_else(of_node)?;
         let what =
             format!("{} {} ms on {}: {}", Symptom::KafkaSilent.as_ref(), wait.for_ms, wait.on.name(), path.error);
-        self.stall(waited, what, |standby| succeeds_where(standby, path, self.partition))
+        self.with_better_standby(waited, what, |standby| succeeds_where(standby, path, self.partition))
     }
 
     /// Nothing shows whose fault the wait is. It gets one attempt if it is unusual, and has outlasted Kafka's own timeouts.
-    fn unexplained(&self) -> Option<Trigger> {
-        let (wait, waited) = self.long_wait()?;
+    fn unexplained(&self, wait: Wait, waited: Duration) -> Result<Trigger, Inaction> {
         // Until a promotion has caught up, it has its own timeout.
         let has_begun = self.entry.stage == Stage::Confirmed || self.running().is_some();
         if !has_begun || waited < Wait::KAFKA_HEALS_WITHIN || waited < self.usual_wait() * SLOWER_FACTOR {
-            return None;
+            return Err(Inaction::UsualWait);
         }
-        let replica = self.report.replica(self.partition)?;
+        let replica = self.report.replica(self.partition).ok_or(Inaction::NoReport)?;
         let mut what = format!("input_waits {} ms on {}", wait.for_ms, wait.on.name());
         if let Some(problem) = &replica.problem {
             what = format!("{what}: {problem}");
         }
-        self.stall(waited, what, |standby| {
+        let is_better = |standby: AgedReport<'_>| {
             // A version without probes is worth the attempt too.
             let has_paths = standby.report.paths.is_none() || standby.proves(self.partition, ms(waited));
             has_paths && !would_wait_too(standby.report, replica)
-        })
+        };
+        self.with_better_standby(waited, what, is_better).ok_or(Inaction::NoBetterStandby)
     }
 
-    /// The active's wait for Kafka or the device table, and its own part of that wait, if it is longer than a leader change.
-    fn long_wait(&self) -> Option<(Wait, Duration)> {
-        hotspare_types::deliberate_bug!("stall_ignored", return None);
-        let replica = self.report.replica(self.partition)?;
-        let wait = replica.wait()?;
+    /// The active's wait for Kafka or the device table, and its own part of that wait, if that part alone is a stall.
+    fn long_wait(&self) -> Result<(Wait, Duration), Inaction> {
+        let replica = self.report.replica(self.partition).ok_or(Inaction::NoReport)?;
+        let wait = replica.wait().ok_or(Inaction::NoStall)?;
+        if !wait.on.is_unexplained() && wait.on != WaitingOn::Refused && !waits_for_table(replica) {
+            return Err(Inaction::ExemptWait);
+        }
         let waited = self.without_pause(wait.own_ms);
-        let is_for_kafka = wait.on.is_unexplained() || wait.on == WaitingOn::Refused || waits_for_table(replica);
-        let is_long = waited >= self.survey.stalled_after * SLOWER_FACTOR;
-        if is_for_kafka && is_long { Some((wait, waited)) } else { None }
+        if waited < self.survey.stalled_after * SLOWER_FACTOR {
+            return Err(Inaction::Attempted);
+        }
+        Ok((wait, waited))
     }
 
     fn running(&self) -> Option<&ReplicaReport> {
         self.report.replica(self.partition).filter(|it| it.role == Role::Active && it.epoch == self.entry.epoch)
     }
 
-    /// Only `suspect_after` judges a pause of the whole process.
     fn without_pause(&self, ms: u64) -> Duration {
         Duration::from_millis(ms).saturating_sub(self.node.recent_pause)
     }
@@ -230,7 +267,12 @@ impl Active<'_> {
     }
 
     /// Returns a trigger if a standby reaches Kafka and `is_better`.
-    fn stall(&self, lasted: Duration, what: String, is_better: impl Fn(AgedReport<'_>) -> bool) -> Option<Trigger> {
+    fn with_better_standby(
+        &self,
+        lasted: Duration,
+        what: String,
+        is_better: impl Fn(AgedReport<'_>) -> bool,
+    ) -> Option<Trigger> {
         let better = self.others().filter(|(id, node)| self.entry.standbys.contains(id) && is_better(*node));
         let mut trigger = self.trigger(Reason::Stalled, lasted, what);
         trigger.successors = better.map(|(id, _)| id).collect();

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hotspare_types::{Epoch, NodeId, Offset, PartitionId, ReplicaReport, Role, Wait, WallTime};
+use hotspare_types::{Epoch, NodeId, Offset, PartitionId, ReplicaReport, Wait, WallTime};
 
 use crate::blame::KafkaTrouble;
+use crate::condition::{Condition, Facts, Limits, resolve};
 use crate::detector::{Moment, Verdict};
 use crate::health::{self, Host};
 use crate::history::CandidateReason;
@@ -114,16 +115,25 @@ impl Survey<'_> {
         host.check_takeover(partition, self.active_version(entry), is_cut_off)
     }
 
+    /// The condition of a partition, by the report of its active.
+    pub(super) fn condition(&self, partition: PartitionId, entry: &Partition, limits: &Limits) -> Condition {
+        let Some(node) = entry.active.and_then(|id| self.nodes.get(&id)) else { return Condition::NoActive(None) };
+        let facts = Facts {
+            liveness: node.liveness,
+            silence_ms: node.overdue_ms,
+            replica: node.report().and_then(|report| report.replica(partition)),
+            report_age_ms: 0,
+            is_confirmed: entry.stage == Stage::Confirmed,
+        };
+        resolve(&facts, limits)
+    }
+
     /// Whether the partition's active has committed in its epoch, and nothing holds it up.
     pub(super) fn has_working_active(&self, partition: PartitionId, entry: &Partition) -> bool {
-        let Some(node) = entry.active.and_then(|id| self.nodes.get(&id)) else { return false };
-        let Some(report) = node.report() else { return false };
-        let Some(replica) = report.replica(partition) else { return false };
-        let waiting_ms = replica.wait().map_or(0, |wait| wait.for_ms).max(replica.loop_age_ms).max(node.overdue_ms);
+        let report = entry.active.and_then(|active| self.report(active));
         entry.stage == Stage::Confirmed
-            && replica.role == Role::Active
-            && waiting_ms < Wait::OUTAGE_MS
-            && !report.fails_probes(partition)
+            && self.condition(partition, entry, &Limits::PLACEMENT) == Condition::Working
+            && report.is_some_and(|report| !report.fails_probes(partition))
     }
 
     /// Whether a report shows why the node could not work as the partition's active, or the node is not live.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 
-pub use hotspare_cluster_core::health::PartitionState;
+pub use hotspare_cluster_core::condition::of_view::PartitionState;
 use hotspare_cluster_core::history::Outage;
 use hotspare_cluster_core::operation::{Operation, Pause};
 use hotspare_cluster_core::report::ConfigState;

@@ -14,8 +14,9 @@ mod tests;
 use std::time::Duration;
 
 use hotspare_cluster_core::can_stop::can_stop;
+use hotspare_cluster_core::condition::of_view::condition;
 use hotspare_cluster_core::downtime::ongoing::unavailable_for_ms;
-use hotspare_cluster_core::health::{partition_state, takeover_obstacle};
+use hotspare_cluster_core::health::takeover_obstacle;
 use hotspare_cluster_core::history::CandidateReason;
 use hotspare_cluster_core::kafka_outage::KafkaOutage;
 use hotspare_cluster_core::quorum::{has_quorum, is_majority_stopped};
@@ -24,8 +25,7 @@ use hotspare_types::{NodeId, PartitionId, ReplicaReport, Role, Slot, WallTime};
 pub use verdict::{LOSSES_SHOWN_MAX, recent_losses};
 
 use crate::document::{
-    LocalReplica, Member, NodeDoc, OngoingOutage, PartitionDoc, PartitionState, ReplicaDoc, SettingsDoc, StandbyDoc,
-    StatusDoc,
+    LocalReplica, Member, NodeDoc, OngoingOutage, PartitionDoc, ReplicaDoc, SettingsDoc, StandbyDoc, StatusDoc,
 };
 use crate::input_lag::InputLag;
 
@@ -126,7 +126,7 @@ fn input_lag(view: &View, partitions: &[PartitionDoc], now: WallTime) -> Option<
 #[must_use]
 pub fn outdated_partitions(view: &View) -> Vec<PartitionId> {
     let is_outdated = |partition: &&PartitionView| {
-        partition_state(view, partition) != PartitionState::Active || unavailable_for_ms(view, partition).is_some()
+        !condition(view, partition).has_active() || unavailable_for_ms(view, partition).is_some()
     };
     view.partitions.iter().filter(is_outdated).map(|outdated| outdated.partition).collect()
 }
@@ -240,7 +240,7 @@ fn partition_doc(partition: &PartitionView, snapshot: &Snapshot) -> PartitionDoc
         input: partition.input.clone(),
         retired: partition.input.as_ref().is_some_and(|input| retired.contains(&input.topic)),
         epoch: partition.epoch,
-        state: partition_state(view, partition),
+        state: condition(view, partition).into(),
         active: partition.active.map(|id| member(view, id)),
         confirmed: partition.confirmed,
         since: partition.since,

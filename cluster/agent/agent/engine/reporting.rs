@@ -4,17 +4,16 @@
 
 use std::time::Duration;
 
+use hotspare_cluster_core::condition::{Limits, Stall};
 use hotspare_cluster_core::detector::{Moment, ms};
-use hotspare_cluster_core::health::{STANDSTILL_MS, WARM_LAG_MS_MAX, has_stopped_following};
+use hotspare_cluster_core::health::{WARM_LAG_MS_MAX, has_stopped_following};
 use hotspare_cluster_core::report::NodeReport;
 use hotspare_cluster_core::tuning::Tuning;
-use hotspare_types::{Offset, ReplicaReport, Role};
+use hotspare_types::Offset;
 
 use crate::agent::messages::Audience;
 use crate::transport::Heartbeat;
 
-/// A shorter wait is part of normal work. Neither the planner nor the history counts it.
-const WAIT_USUAL_MAX: Duration = Duration::from_millis(450);
 const KAFKA_AGE_USUAL_MAX: Duration = Duration::from_secs(2);
 
 /// What has happened since the last report.
@@ -94,14 +93,10 @@ fn is_due(last: Option<&Sent>, next: &Sent, audience: Audience) -> bool {
 
 /// Whether a time in this report may soon decide a failover, or count as downtime.
 pub(super) fn shows_trouble(report: &NodeReport, tuning: &Tuning) -> bool {
-    let wait_max_ms = ms(WAIT_USUAL_MAX.min(tuning.stalled_after / 2).min(tuning.stuck_after / 2));
-    let is_late = |replica: &ReplicaReport| {
-        replica.wait().is_some_and(|wait| wait.for_ms > wait_max_ms)
-            || (replica.role == Role::Active && replica.loop_age_ms > wait_max_ms)
-    };
+    let limits = Limits::reporting(tuning);
     report.kafka_age_ms > ms(KAFKA_AGE_USUAL_MAX.min(tuning.stalled_after / 2))
         || report.broken_paths().next().is_some()
-        || report.replicas.iter().any(is_late)
+        || report.replicas.iter().any(|replica| Stall::of(replica, 0, &limits).is_some())
 }
 
 /// Whether the planner may soon have to replace an active because of this report.
@@ -133,7 +128,8 @@ fn without_times(mut heartbeat: Heartbeat) -> Heartbeat {
     }
     for replica in &mut report.replicas {
         replica.lag_ms = i64::from(replica.lag_ms > WARM_LAG_MS_MAX);
-        replica.standstill_ms = u64::from(has_stopped_following(replica) || replica.standstill_ms >= STANDSTILL_MS);
+        replica.standstill_ms =
+            u64::from(has_stopped_following(replica) || replica.standstill_ms >= Limits::STATUS.backlog_ms);
         replica.commit_age_ms = None;
         replica.loop_age_ms = 0;
         replica.waiting_ms = 0;
@@ -170,6 +166,7 @@ fn without_progress(mut heartbeat: Heartbeat) -> Heartbeat {
 
 #[cfg(test)]
 mod tests {
+    use hotspare_types::ReplicaReport;
     use serde_json::json;
 
     use super::*;

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster_core::health::{
-    InputStall, active_wait, input_stall, network_advice, partition_problem, partition_state, reseeding_node,
+use hotspare_cluster_core::condition::of_view::{
+    active_wait, condition, partition_problem, replica_on, reseeding_node, working_node,
 };
+use hotspare_cluster_core::condition::{Cause, Stall};
+use hotspare_cluster_core::health::network_advice;
 use hotspare_cluster_core::history::Incident;
 use hotspare_cluster_core::operation::Pause;
 use hotspare_cluster_core::quorum::{are_cut_off, has_quorum, is_majority_stopped};
 use hotspare_cluster_core::report::ConfigState;
 use hotspare_cluster_core::view::{Liveness, PartitionView, View};
-use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport, Wait};
+use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport, Role, Wait, WaitingOn};
 
 use super::{Snapshot, is_kafka_down, kafka, readings, redundancy};
 use crate::document::{Finding, HealthState, NodeDoc, PartitionDoc, PartitionState, PredictedDoc, StatusDoc};
@@ -142,44 +144,54 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<Probl
         );
         return Some(Problem::Reseeding.report(text));
     }
-    let (code, text) = match input_stall(view, partition)? {
-        InputStall::Standstill { for_ms, cause } => {
-            let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-            let text =
-                format!("is stalled: input has waited for {} s, and nothing was committed{cause}", for_ms / 1000);
-            let code = partition_problem(view, partition).map(|problem| problem.code);
-            (
-                code.filter(|code| {
-                    matches!(code, Problem::SchemaRegistryUnavailable | Problem::DeviceTableUnavailable)
-                })
-                .unwrap_or(Problem::PartitionStalled),
-                text,
-            )
+    let (Stall { cause, for_ms }, problem) = active_stall(view, partition)?;
+    let seconds = for_ms / 1000;
+    let problem = problem.map(|problem| format!(": {problem}")).unwrap_or_default();
+    let (code, text) = match cause {
+        Cause::Wait(WaitingOn::Input) => {
+            (Problem::InputUnreadable, format!("has not been able to read its input for {seconds} s{problem}"))
         }
-        InputStall::Unreadable { for_ms, cause } => {
-            let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-            (Problem::InputUnreadable, format!("has not been able to read its input for {} s{cause}", for_ms / 1000))
-        }
-        // An open transaction on the input topic is not a hotspare outage: the producer controls how long its transactions last.
-        InputStall::OpenTransaction { offset, for_ms } => {
+        Cause::OpenTransaction(offset) => {
             let text = format!(
-                "has been waiting {} s for a producer to end the transaction that begins at input offset {offset}: \
-                 nothing after it can be read",
-                for_ms / 1000
+                "has been waiting {seconds} s for a producer to end the transaction that begins at input offset {offset}: \
+                 nothing after it can be read"
             );
             (Problem::OpenTransaction, text)
+        }
+        Cause::Wait(_) | Cause::Loop | Cause::Backlog => {
+            let code = match partition_problem(view, partition).map(|problem| problem.code) {
+                Some(code @ (Problem::SchemaRegistryUnavailable | Problem::DeviceTableUnavailable)) => code,
+                _ => Problem::PartitionStalled,
+            };
+            (code, format!("is stalled: input has waited for {seconds} s, and nothing was committed{problem}"))
         }
     };
     Some(code.report(format!("partition {} {text}", named(partition.partition, partition.input.as_ref()))))
 }
 
+/// The stall of a replica that has the active role, with the problem that explains it, if any.
+fn active_stall(view: &View, partition: &PartitionView) -> Option<(Stall, Option<String>)> {
+    let stall = condition(view, partition).stall()?;
+    let node = working_node(view, partition)?;
+    let replica = replica_on(node, partition.partition)?;
+    if replica.role != Role::Active || replica.reseeding {
+        return None;
+    }
+    let problem = match stall.cause {
+        Cause::OpenTransaction(_) => None,
+        _ if replica.problem.is_some() => replica.problem.clone(),
+        Cause::Loop => {
+            let offset = replica.next_input.unwrap_or_default();
+            Some(format!("the active on {} is stuck at or after input offset {offset}", node.slot))
+        }
+        Cause::Wait(_) | Cause::Backlog => node.report.as_ref()?.kafka_problem.clone(),
+    };
+    Some((stall, problem))
+}
+
 /// Adds the problems that replicas report, grouping partitions with the same text and skipping causes already listed.
 fn replica_problems(view: &View, findings: &mut Vec<Finding>) {
-    let stall_cause = |partition| match input_stall(view, partition) {
-        Some(InputStall::Standstill { cause, .. } | InputStall::Unreadable { cause, .. }) => cause,
-        _ => None,
-    };
-    let listed: Vec<String> = view.partitions.iter().filter_map(stall_cause).collect();
+    let listed: Vec<String> = view.partitions.iter().filter_map(|partition| active_stall(view, partition)?.1).collect();
     let mut by_text: BTreeMap<String, (Problem, HealthState, Vec<String>)> = BTreeMap::new();
     for partition in &view.partitions {
         let Some(problem) = partition_problem(view, partition).filter(|problem| !listed.contains(&problem.text)) else {
@@ -187,7 +199,7 @@ fn replica_problems(view: &View, findings: &mut Vec<Finding>) {
         };
         let (_, health, partitions) =
             by_text.entry(problem.text).or_insert((problem.code, problem.code.severity().into(), Vec::new()));
-        if partition_state(view, partition) != PartitionState::Active {
+        if !condition(view, partition).has_active() {
             *health = HealthState::Outage;
         }
         partitions.push(named(partition.partition, partition.input.as_ref()));
