@@ -278,9 +278,10 @@ fn commands() -> Vec<Command> {
         Command::CreatePartitions { count: 12, inputs: Vec::new() },
         Command::Order(Box::new(order)),
         Command::SetStandbys { partition: P, revision: 9, standbys: vec![NodeId(3), NodeId(57)] },
+        Command::Outcome { outcome: outcome(), timing: Some(Timing { total_ms: 45.5, ..Timing::default() }), at: AT },
         Command::Outcome {
             outcome: outcome(),
-            timing: Some(Timing { phases_ms: Phases::default(), total_ms: 45.5 }),
+            timing: Some(Timing { total_ms: 9_500.0, waited_for_broker: true, ..Timing::default() }),
             at: AT,
         },
         Command::EpochSeen { partition: P, seen: Epoch(44) },

@@ -101,6 +101,12 @@ fn has_reached(node: AgedReport<'_>, broker: i32) -> bool {
     is_recent && paths.reach(broker) && !paths.silent.contains(&broker)
 }
 
+/// Whether a broker has recently been silent to all of these nodes that probe it.
+pub fn has_lost_broker<'a>(live: impl Iterator<Item = &'a NodeReport>) -> bool {
+    let reports: Vec<_> = live.map(|report| AgedReport { report, age_ms: 0 }).collect();
+    KafkaTrouble::of(&reports.into_iter()).has_lost_broker
+}
+
 /// Whether the reports show that no other node would do better as the active of a partition.
 #[must_use]
 pub fn is_kafka_at_fault(view: &View, partition: PartitionId) -> bool {

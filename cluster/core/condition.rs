@@ -2,13 +2,14 @@
 //!
 //! [`resolve`] turns aged reports into a [`Condition`]. The planner, the status, the metrics and the history all read it, and differ
 //! only in their [`Limits`]: the history counts a wait of half a second, for which nobody should be woken up.
+//!
+//! Missing reports never mean health. Where the active is not heard, a standby is the *witness*: it sees in Kafka whether the
+//! committed input offset advances while input waits. Without a witness, the condition is unknown.
 
-#[cfg(test)]
-mod before;
 mod limits;
 pub mod of_view;
 
-use hotspare_types::{Offset, ReplicaReport, Role, WaitingOn};
+use hotspare_types::{Offset, ReplicaReport, Role, Wait, WaitingOn, WitnessReport};
 pub use limits::Limits;
 pub(crate) use limits::RELAPSE_MS;
 
@@ -24,7 +25,7 @@ pub enum Condition {
     Stuck(Stall),
     /// A replica is becoming the active, and has not made its first commit yet.
     Promoting(Option<Stall>),
-    /// No process works on the partition.
+    /// No process is known to work on the partition, and something shows that none does.
     NoActive(Option<Stall>),
     /// The reports do not show whether the partition works.
     Unknown,
@@ -48,6 +49,9 @@ pub enum Cause {
     Backlog,
 }
 
+/// A commit can become visible this long after the last message of its active.
+const COMMIT_DELAY_MS: u64 = 500;
+
 /// What is known of the node that is meant to process a partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Facts<'a> {
@@ -59,11 +63,15 @@ pub(crate) struct Facts<'a> {
     pub(crate) report_age_ms: u64,
     /// Whether Raft has recorded the success of the promotion.
     pub(crate) is_confirmed: bool,
+    /// Whether only silence says that the node is dead. It may be cut off from its peers, and still commit.
+    pub(crate) may_be_running: bool,
+    pub(crate) witness: Option<WitnessReport>,
 }
 
 impl Limits {
     /// Whether a node's last report still shows what its replicas do.
-    pub(crate) fn is_heard(&self, liveness: Liveness, silence_ms: u64) -> bool {
+    #[must_use]
+    pub fn is_heard(&self, liveness: Liveness, silence_ms: u64) -> bool {
         match liveness {
             Liveness::Live => silence_ms < self.silence_ms,
             Liveness::Suspect => silence_ms < self.suspect_ms,
@@ -73,6 +81,27 @@ impl Limits {
 }
 
 pub(crate) fn resolve(facts: &Facts<'_>, limits: &Limits) -> Condition {
+    let reported = by_report(facts, limits);
+    hotspare_types::deliberate_bug!("witness_ignored", return reported);
+    let Some(WitnessReport { advanced_ms, overdue_ms }) = facts.witness.filter(|_| !reported.has_active()) else {
+        return reported;
+    };
+    if overdue_ms >= limits.backlog_ms {
+        let stall = reported.stall().or(Some(Stall { cause: Cause::Backlog, for_ms: overdue_ms }));
+        return match reported {
+            Condition::Promoting(_) => Condition::Promoting(stall),
+            _ => Condition::NoActive(stall),
+        };
+    }
+    let may_work = reported == Condition::Unknown || facts.may_be_running;
+    match advanced_ms.filter(|age_ms| may_work && age_ms.saturating_add(COMMIT_DELAY_MS) < facts.silence_ms) {
+        Some(age_ms) if age_ms < limits.backlog_ms && overdue_ms < Wait::OUTAGE_MS => Condition::Working,
+        Some(_) => Condition::Unknown,
+        None => reported,
+    }
+}
+
+fn by_report(facts: &Facts<'_>, limits: &Limits) -> Condition {
     if matches!(facts.liveness, Liveness::Dead | Liveness::Stopped) {
         return Condition::NoActive(None);
     }

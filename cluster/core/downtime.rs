@@ -29,13 +29,13 @@ pub mod tracker;
 
 /// Something that is known about a partition, and how long before the end of the downtime it began or happened.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Evidence {
-    pub(crate) source: Source,
-    pub(crate) age_ms: f64,
+struct Evidence {
+    source: Source,
+    age_ms: f64,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Source {
+enum Source {
     /// The active waits for Kafka, or has stopped reading for a switchover.
     OwnWait,
     /// The last sign of life of the active.
@@ -57,7 +57,7 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    pub(crate) fn aged(self, age_ms: u64) -> Evidence {
+    fn aged(self, age_ms: u64) -> Evidence {
         Evidence { source: self, age_ms: age_ms as f64 }
     }
 }
@@ -66,7 +66,7 @@ impl Source {
 ///
 /// The oldest sign of a fault starts the interval, unless the partition is known to have worked later: an active that is cut off from
 /// its peers keeps committing, and the clocks of two nodes may differ. What the active has timed itself always counts.
-pub(crate) fn duration_ms(evidence: &[Evidence]) -> Option<f64> {
+fn duration_ms(evidence: &[Evidence]) -> Option<f64> {
     let mut is_down = false;
     let mut timed_ms = 0.0;
     let mut suspected_ms = 0.0;

@@ -16,7 +16,8 @@ const QUORUM_AGE_MS_MAX: u64 = 1000;
 #[must_use]
 pub fn has_quorum(view: &View) -> bool {
     let hears_quorum = |leader: &NodeView| {
-        let unheard = leader.report.iter().flat_map(|report| &report.unheard).filter(|id| view.voters.contains(id));
+        let Some(report) = &leader.report else { return false };
+        let unheard = report.unheard.iter().filter(|id| view.voters.contains(id));
         leader.state == Liveness::Live && !leader.raft_stopped() && 2 * unheard.count() < view.voters.len()
     };
     match view.leader {

@@ -83,6 +83,12 @@ pub struct NodeReport {
     /// The longest gap between Kafka responses in the last 10 to 20 seconds, or 0 if not reported.
     #[serde(default)]
     pub kafka_gap_ms: u64,
+    /// The usual round trip to the most distant broker, or 0 if it is not measured.
+    #[serde(default)]
+    pub kafka_round_trip_us: u32,
+    /// `failover.observe_only`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub observe_only: bool,
     /// One report for each replica on this node.
     pub replicas: Vec<ReplicaReport>,
     /// Whether this node is shutting down.
@@ -168,8 +174,11 @@ impl NodeReport {
     /// The same report after a time without a commit or a probe.
     pub fn aged(&self, by_ms: u64) -> Self {
         let mut report = self.clone();
-        for age_ms in report.replicas.iter_mut().filter_map(|replica| replica.commit_age_ms.as_mut()) {
-            *age_ms = age_ms.saturating_add(by_ms);
+        for replica in &mut report.replicas {
+            let advanced_ms = replica.witness.as_mut().and_then(|witness| witness.advanced_ms.as_mut());
+            for age_ms in replica.commit_age_ms.iter_mut().chain(advanced_ms) {
+                *age_ms = age_ms.saturating_add(by_ms);
+            }
         }
         if let Some(paths) = &mut report.paths {
             paths.age_ms = paths.age_ms.saturating_add(by_ms);

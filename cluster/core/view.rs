@@ -50,6 +50,8 @@ pub struct View {
     pub partitions_of_input: Option<u32>,
     /// Changes of active that are needed but currently blocked. Only the Raft leader knows them.
     pub withheld: Vec<WithheldView>,
+    /// Why the Raft leader does not replace an active that is delayed. Only the Raft leader knows that.
+    pub kept_actives: BTreeMap<PartitionId, &'static str>,
     /// The replicas that do not fit, or would not after a failure, according to the Raft leader.
     pub shortfall: Option<Shortfall>,
     /// The cluster-wide pause of automatic changes, if any.
@@ -138,6 +140,17 @@ pub enum Liveness {
     Stopped,
 }
 
+/// How a node is known to be dead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Death {
+    /// Its process has ended.
+    Exit,
+    /// Two nodes do not hear it.
+    Silence,
+    /// A process with another id holds its slot.
+    Replaced,
+}
+
 /// A node of the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeView {
@@ -148,6 +161,8 @@ pub struct NodeView {
     pub zone: String,
     /// The node's state according to the local failure detector.
     pub state: Liveness,
+    #[serde(skip)]
+    pub death: Option<Death>,
     /// Time since the node's last message, if there was one.
     pub last_heard_ms: Option<u64>,
     /// The id of the node's latest known process.
@@ -211,6 +226,8 @@ pub struct PartitionView {
     pub input: Option<InputPartition>,
     pub epoch: Epoch,
     pub active: Option<NodeId>,
+    /// The process of `active` that got the order.
+    pub active_incarnation: u64,
     pub standbys: Vec<NodeId>,
     /// When the current active was assigned.
     pub since: WallTime,

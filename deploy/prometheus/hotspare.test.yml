@@ -942,17 +942,99 @@ tests:
     promql_expr_test:
       - {expr: 'count by (alertname) (ALERTS)', eval_time: 90s, exp_samples: [{labels: '{alertname="HotspareKafkaUnreachable"}', value: 1}]}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 150s, exp_samples: [{labels: '{alertname="HotsparePartitionStalled"}', value: 1}]}
-  - name: 'HotsparePartitionStalled uses the roles if Prometheus reaches a leader without a quorum, but not the new leader'
+  - name: 'One page for two nodes that return with empty volumes'
     interval: 10s
     input_series:
-      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s1"}', values: '1x9'}
-      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s1"}', values: '0x9'}
-      - {series: 'hotspare_replica_role{cluster="a",slot="s1",partition="0",role="active"}', values: '0x9'}
-      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s2"}', values: '0x9'}
-      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s2"}', values: '1x9'}
-      - {series: 'hotspare_replica_role{cluster="a",slot="s2",partition="0",role="active"}', values: '0x9'}
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s1"}', values: '0x12'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s1"}', values: '1 1 0x10'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s1"}', values: '0 0 4x10'}
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s2"}', values: '1 1 stale 0x9'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s2"}', values: '1 1 stale 0x9'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s2"}', values: '0 0 stale 0x9'}
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s3"}', values: '0 0 stale 0x9'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s3"}', values: '1 1 stale 0x9'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s3"}', values: '0 0 stale 0x9'}
     promql_expr_test:
-      - {expr: 'ALERTS{alertname="HotsparePartitionStalled",alertstate="firing"}', eval_time: 60s, exp_samples: [{labels: 'ALERTS{alertname="HotsparePartitionStalled",alertstate="firing",cluster="a",severity="critical"}', value: 1}]}
+      - {expr: 'count by (alertname) (max_over_time(ALERTS{severity="critical",alertstate="firing"}[5m]))', eval_time: 2m, exp_samples: [{labels: '{alertname="HotspareNoQuorum"}', value: 1}]}
+  - name: 'One page for two frozen nodes'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s1"}', values: '1x12'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s1"}', values: '1 1 0x10'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s1"}', values: '0 0 0 2x9'}
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s2"}', values: '0 0 stale'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s2"}', values: '1 1 stale'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s2"}', values: '0 0 stale'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (max_over_time(ALERTS{severity="critical",alertstate="firing"}[5m]))', eval_time: 2m, exp_samples: [{labels: '{alertname="HotspareNoQuorum"}', value: 1}]}
+  - name: 'One page if all nodes die and one returns'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s1"}', values: '1 1 stale 0x9'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s1"}', values: '1 1 stale 0x9'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s1"}', values: '0 0 stale 1 3x8'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (max_over_time(ALERTS{severity="critical",alertstate="firing"}[5m]))', eval_time: 2m, exp_samples: [{labels: '{alertname="HotspareNoQuorum"}', value: 1}]}
+  - name: 'One page for a kill during a pause'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s1"}', values: '1x12'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s1"}', values: '1x12'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s1"}', values: '0 0 2x10'}
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s2"}', values: '0x12'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s2"}', values: '1x12'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s2"}', values: '0 0 2x10'}
+      - {series: 'hotspare_paused{cluster="a",slot="s1"}', values: '1x12'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (max_over_time(ALERTS{severity="critical",alertstate="firing"}[5m]))', eval_time: 2m, exp_samples: [{labels: '{alertname="HotsparePartitionStalled"}', value: 1}]}
+  - name: 'No page for a cold restore of a few seconds'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s1"}', values: '1x12'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s1"}', values: '1x12'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s1"}', values: '0 0 1 0x9'}
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s2"}', values: '0x12'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s2"}', values: '1x12'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s2"}', values: '0 0 1 0x9'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (max_over_time(ALERTS{severity="critical",alertstate="firing"}[5m]))', eval_time: 2m}
+  - name: 'One page for a stopped partition if Prometheus reaches a leader without a quorum, but not the new leader'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s1"}', values: '1x12'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s1"}', values: '0x12'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s1"}', values: '0x12'}
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s2"}', values: '0x12'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s2"}', values: '1x12'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s2"}', values: '1x12'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (max_over_time(ALERTS{severity="critical",alertstate="firing"}[5m]))', eval_time: 2m, exp_samples: [{labels: '{alertname="HotsparePartitionStalled"}', value: 1}]}
+  - name: 'No page for an active on a leader that is not scraped'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s1"}', values: '1x12'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s1"}', values: '0x12'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s1"}', values: '0x12'}
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s2"}', values: '0x12'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s2"}', values: '1x12'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s2"}', values: '0x12'}
+      - {series: 'hotspare_replica_role{cluster="a",slot="s2",partition="0",role="active"}', values: '0x12'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (max_over_time(ALERTS{severity="critical",alertstate="firing"}[5m]))', eval_time: 2m}
+  - name: 'No page for what only a node without a quorum, or one follower, believes'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s1"}', values: '1x12'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s1"}', values: '1x12'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s1"}', values: '0x12'}
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s2"}', values: '0x12'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s2"}', values: '0x12'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s2"}', values: '2x12'}
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s3"}', values: '0x12'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s3"}', values: '1x12'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s3"}', values: '1x12'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (max_over_time(ALERTS{severity="critical",alertstate="firing"}[5m]))', eval_time: 2m}
   - name: 'HotspareFailoverSlow compares the exact duration with an objective between two bucket bounds'
     interval: 10s
     input_series:

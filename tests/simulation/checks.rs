@@ -18,6 +18,7 @@ use hotspare_windows::changelog::Progress;
 
 use crate::accidents::Scenario;
 use crate::observer::{Observer, Sample};
+use crate::outage_reports::OutageReports;
 use crate::topics::Inputs;
 use crate::world::{Nodes, Seen, Shape, Trial};
 
@@ -48,6 +49,7 @@ pub struct Checks {
     /// notice the fault.
     pub outage: Option<(Fault, Duration)>,
     pub observer: Observer,
+    pub outage_reports: OutageReports,
 }
 
 fn running(nodes: &Nodes) -> Vec<Seen> {
@@ -77,6 +79,7 @@ impl Checks {
             consumed: BTreeMap::new(),
             outage: None,
             observer: Observer::default(),
+            outage_reports: OutageReports::default(),
         }
     }
 
@@ -107,6 +110,7 @@ impl Checks {
                 let has_input = kafka.markers_lost() == 0
                     && (self.observer.is_waiting(PartitionId(partition), next_input)
                         || self.has_input(kafka, partition, next_input));
+                self.outage_reports.record(PartitionId(partition), next_input, has_input, now);
                 self.observer.record(
                     PartitionId(partition),
                     Sample {

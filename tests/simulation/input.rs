@@ -75,7 +75,8 @@ pub const DEFAULT_WINDOWS: &str = "[input]\ntopic = \"t\"\n[window]\nsize = \"1h
 
 /// These seeds also have the default commit interval.
 pub fn has_default_windows(shape: Shape, seed: u64) -> bool {
-    shape.trial == Trial::Absence || (matches!(shape.trial, Trial::GrayFailure | Trial::Routine) && seed % 4 == 3)
+    shape.trial == Trial::Absence
+        || (matches!(shape.trial, Trial::GrayFailure | Trial::Routine | Trial::NoFailover) && seed % 4 == 3)
 }
 
 /// Records for one seed.
@@ -260,7 +261,7 @@ fn short_timers(shape: Shape, seed: u64) -> Vec<String> {
     // One timer fires at a time, so readings overtake the others.
     sets.extend((seed % 7 < 2 && shape.trial == Trial::Storm).then(|| "active.commit_entries_max=7".to_owned()));
     sets.extend((seed % 5 == 4).then(|| "failover.suspect_after=\"800ms\"".to_owned()));
-    if matches!(shape.trial, Trial::GrayFailure | Trial::Routine) {
+    if matches!(shape.trial, Trial::GrayFailure | Trial::Routine | Trial::NoFailover) {
         sets.retain(|set| !set.starts_with("failover."));
         sets.push("planner.rebalance_after=\"8s\"".to_owned());
     }

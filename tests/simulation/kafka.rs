@@ -212,7 +212,10 @@ impl NodeLog {
         shape: Shape,
     ) -> Self {
         let mut options = options(owner, config);
-        if matches!(shape.trial, Trial::GrayFailure | Trial::Absence | Trial::Routine | Trial::Sweep) {
+        if matches!(
+            shape.trial,
+            Trial::GrayFailure | Trial::Absence | Trial::Routine | Trial::Sweep | Trial::NoFailover
+        ) {
             options.transaction_timeout = config.kafka_options().transaction_timeout;
             options.operation_timeout = config.kafka_options().operation_timeout;
         }

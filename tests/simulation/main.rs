@@ -16,6 +16,7 @@ mod mistakes;
 mod observer;
 mod operators;
 mod oracle;
+mod outage_reports;
 mod overrides;
 mod pacing;
 mod producers;
@@ -33,6 +34,7 @@ use clap::{Parser as _, ValueEnum as _};
 use hotspare_os::simulation::seeds::{self, Arguments};
 use mistakes::Mistake;
 use request_faults::RequestFault;
+use world::no_failover::NoFailover;
 use world::{Shape, World};
 
 /// Each injected bug must be detected within this many seeds.
@@ -56,6 +58,7 @@ fn main() -> ExitCode {
         Some("routine") => (Shape { trial: world::Trial::Routine, ..Shape::EVEN }, None),
         Some("requests") => (Shape { trial: world::Trial::Sweep, ..Shape::EVEN }, None),
         Some("absence") => (Absence::of_seed(arguments.seed.unwrap_or(0)).shape, None),
+        Some("no-failover") => (NoFailover::of_seed(arguments.seed.unwrap_or(0)).shape(), None),
         Some("restore") => (Shape { trial: world::Trial::Restore, ..Shape::USUAL }, None),
         Some("medium") => (Shape::MEDIUM, None),
         Some("large") => (Shape::LARGE, None),
@@ -66,7 +69,7 @@ fn main() -> ExitCode {
                 let known = Scenario::value_variants().iter().filter_map(Scenario::to_possible_value);
                 let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
                 seeds::say(&format!(
-                    "there is no scenario {name}; there are: absence, availability, medium, large, failpoints, pacing, requests, restore, routine, {}",
+                    "there is no scenario {name}; there are: absence, availability, medium, large, failpoints, no-failover, pacing, requests, restore, routine, {}",
                     known.join(", ")
                 ));
                 return ExitCode::FAILURE;

@@ -65,6 +65,8 @@ pub enum Mistake {
     DowntimeCountedTwice,
     /// Only promotions are recorded as downtime.
     StandstillUnrecorded,
+    /// A partition whose active is not heard is never taken to have stopped.
+    WitnessIgnored,
 }
 
 impl Mistake {
@@ -88,7 +90,11 @@ impl Mistake {
 
     /// The scenario that reveals the mistake, unless a storm does.
     pub fn scenario(self) -> Option<&'static str> {
-        matches!(self, Self::StallIgnored | Self::DiskNotProbed | Self::ProofIgnored).then_some("availability")
+        match self {
+            Self::StallIgnored | Self::DiskNotProbed | Self::ProofIgnored => Some("availability"),
+            Self::WitnessIgnored => Some("no-failover"),
+            _ => None,
+        }
     }
 
     /// Enables the bug's failpoint, if it has one.
@@ -103,6 +109,7 @@ impl Mistake {
             Self::ProofIgnored => "proof_ignored",
             Self::DowntimeCountedTwice => "downtime_counted_twice",
             Self::StandstillUnrecorded => "standstill_unrecorded",
+            Self::WitnessIgnored => "witness_ignored",
             _ => return,
         };
         fail::cfg(point, "return").expect("a valid action");

@@ -39,7 +39,7 @@ impl Producers {
     pub fn new(input: Input, oracle: Option<Oracle>, inputs: Inputs, shape: Shape) -> Self {
         let interval = match shape.trial {
             Trial::Absence => LONG_FEED_EVERY,
-            Trial::Sweep => 5 * FEED_EVERY,
+            Trial::Sweep | Trial::NoFailover => 5 * FEED_EVERY,
             _ => FEED_EVERY,
         };
         Self {
@@ -137,6 +137,16 @@ impl Producers {
             let strays = Reading::strays(partition, kafka.now_ms(), offset_ms, count);
             let records: Vec<_> = strays.map(|reading| record(&[reading]).1).collect();
             kafka.append(topic, number, &records).expect("a default topic accepts the timestamps");
+        }
+    }
+
+    /// Leaves offsets at the end of each partition that no commit will cover.
+    pub fn abort_in_each_partition(&self, kafka: &mut Kafka) {
+        for partition in 0..self.partitions {
+            let (topic, number) = self.inputs.of(partition);
+            let record = NewRecord { timestamp_ms: kafka.now_ms(), key: None, value: None, headers: Vec::new() };
+            let open = OpenTransaction::begin(kafka, "connector", topic, (number, record));
+            open.and_then(|open| open.end(kafka, false)).expect("Kafka works");
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod availability;
 mod events;
+pub mod no_failover;
 mod placement;
 mod restore;
 mod routine;
@@ -61,6 +62,7 @@ const LOOK_EVERY: u128 = 5;
 const LONG_LOOK_EVERY: u128 = 200;
 const LEDGER_EVERY: u128 = 200;
 const TIDY_EVERY: u128 = 500;
+const REPORTS_EVERY: u128 = 1_000;
 
 /// What happens to the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,6 +77,8 @@ pub enum Trial {
     LostNode,
     /// A node stays away for a long time, with the default timeouts.
     Absence,
+    /// A long fault that no failover ends, with the default timeouts.
+    NoFailover,
     /// The device table changes, and then the state returns to a backup.
     Restore,
 }
@@ -172,7 +176,7 @@ impl World {
         let settings = inputs.toml(&settings);
         // If replicas hold the only copies of the state, two faults must not destroy all of them.
         let needs_two = shape.nodes > shape.voters || scenario.is_some_and(Scenario::destroys_records);
-        let choices = if matches!(shape.trial, Trial::GrayFailure | Trial::Routine | Trial::Sweep) {
+        let choices = if matches!(shape.trial, Trial::GrayFailure | Trial::Routine | Trial::Sweep | Trial::NoFailover) {
             [1, 1, 2]
         } else {
             [1, 2, 2]
@@ -241,6 +245,7 @@ impl World {
             Trial::Sweep => self.check_request_fault(),
             Trial::LostNode => self.lose_a_node(),
             Trial::Absence => self.check_absence(),
+            Trial::NoFailover => self.check_no_failover(),
             Trial::Restore => return self.check_restore(),
         }
         self.calm(self.simulation.now() + BACK_WITHIN);
@@ -411,14 +416,17 @@ impl World {
 
     /// P19: the history agrees with the observer, once the last reports have arrived.
     fn check_downtime(&mut self) {
-        let config = &self.configs[0];
-        let interval =
-            if config.is_commit_interval_flexible() { QUIET_INTERVAL } else { config.active.commit_interval.get() };
-        let interval_ms = interval.as_millis().try_into().expect("short");
+        let interval_ms = self.commit_interval().as_millis().try_into().expect("short");
         self.await_check(REPORTED_WITHIN, |world| {
             let Some(seen) = world.shape.hosts().find_map(|host| world.seen(host)) else { return Ok(()) };
             world.checks.observer.check(&seen.cluster, interval_ms)
         });
+    }
+
+    /// How long an active may let input wait.
+    fn commit_interval(&self) -> Duration {
+        let config = &self.configs[0];
+        if config.is_commit_interval_flexible() { QUIET_INTERVAL } else { config.active.commit_interval.get() }
     }
 
     /// Returns whether the ledger could judge all partitions.
@@ -472,6 +480,11 @@ impl World {
             let result = self.compare_ledger(stage);
             self.checks.failures.extend(result.err());
         }
+        if is_time(now, REPORTS_EVERY) {
+            let (nodes, interval) = (self.running(), self.commit_interval());
+            let result = self.checks.outage_reports.check(&nodes, interval, now);
+            self.checks.failures.extend(result.err());
+        }
         if is_time(now, TIDY_EVERY) {
             self.change_inputs();
         }
@@ -504,6 +517,10 @@ impl World {
 
     fn seen(&self, host: HostId) -> Option<Seen> {
         self.nodes[host.0].lock().clone()
+    }
+
+    fn running(&self) -> Vec<(HostId, Seen)> {
+        self.shape.hosts().filter_map(|host| Some((host, self.seen(host)?))).collect()
     }
 
     fn disk(&self, host: HostId) -> PathBuf {

@@ -473,12 +473,13 @@ const scenarios = [
     },
   ],
   [
-    "without a quorum the last node says what still works",
+    "without a quorum the last node says so first",
     async () => {
       await harness("kill 1");
       const page = await open();
       await page.goto(address(2));
-      await page.getByText("hears 1 of 3 voters: hotspare-2. The actives of these nodes go on working.").waitFor();
+      await page.getByText("hears 1 of 3 voters: hotspare-2.").waitFor();
+      await headline(page).getByText("No quorum, so no failover is possible").waitFor();
       assert.equal(await page.getByRole("button", { name: "Switch over… partition 0" }).isDisabled(), true);
       await accessible(page, "without a quorum");
       await close(page);

@@ -30,6 +30,7 @@ fn announced_cluster_id(cx: &Context<'_>) -> String {
 pub(crate) fn heartbeat(known: &Snapshot, cx: &Context<'_>) -> Heartbeat {
     let mut report = cx.local.report.clone();
     report.stopping |= known.is_stopping;
+    report.observe_only = cx.options.tuning.observe_only;
     add_disk(cx, &mut report);
     add_links(known, cx, &mut report);
     Heartbeat {
@@ -81,7 +82,7 @@ fn add_links(known: &Snapshot, cx: &Context<'_>, report: &mut NodeReport) {
     let mut round_trips = Vec::new();
     for (id, member) in cx.state.nodes.iter().filter(|(_, member)| member.slot != cx.options.slot) {
         let round_trip = match cx.local.round_trips.get(&member.slot).copied() {
-            Some(round_trip) if is_heard(&member.slot) => round_trip,
+            Some(round_trip) if is_heard(&member.slot) && !known.is_replaced(*id, &member.slot, cx) => round_trip,
             _ => {
                 report.unheard.push(*id);
                 continue;

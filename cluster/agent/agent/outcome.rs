@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use hotspare_cluster_core::blame::has_lost_broker;
 use hotspare_cluster_core::detector::{Moment, ms, ms_between};
 use hotspare_cluster_core::downtime::promotion::Promotion;
 use hotspare_cluster_core::history::{EventKind, HistoryEvent, Phases, StandstillCause, StandstillReport};
@@ -75,6 +76,7 @@ fn promotion(known: &Snapshot, cx: &Context<'_>, outcome: PromotionOutcome, age:
         last_run_until: if first.saw_the_end() { None } else { unseen_end(first).map(|run| run.until) },
         all_down_since: full_stop.map(|run| run.until),
         resumed_at: cx.state.history.resumed_at(partition),
+        has_lost_broker: has_lost_broker(known.live_peers().map(|(_, peer)| &peer.report).chain([&cx.local.report])),
     };
     let mut commands = Vec::new();
     if outcome.result == PromotionResult::Ok
@@ -107,11 +109,12 @@ fn timing(known: &Snapshot, event: &HistoryEvent, outcome: &PromotionOutcome, en
         let promotion_ms = promotion.fence + promotion.catch_up + promotion.first_output;
         let decide = (Duration::from_millis(at.ms_since(event.at)).as_secs_f64() * 1000.0 - promotion_ms).max(0.0);
         let total_ms = event.phases_ms.until_decision() + decide + promotion_ms;
-        return Timing { phases_ms: Phases { decide, ..event.phases_ms }, total_ms };
+        return Timing { phases_ms: Phases { decide, ..event.phases_ms }, total_ms, ..Timing::default() };
     };
     let decide = ms_between(start.last_sign, start.committed.unwrap_or(ended)) - start.phases_ms.until_decision();
     Timing {
         phases_ms: Phases { decide: decide.max(0.0), ..start.phases_ms },
         total_ms: ms_between(start.last_sign, ended),
+        ..Timing::default()
     }
 }

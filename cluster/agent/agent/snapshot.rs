@@ -101,6 +101,8 @@ impl Peer {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) withheld: Vec<Withheld>,
+    /// See [`View::kept_actives`](hotspare_cluster_core::view::View::kept_actives).
+    pub(crate) kept_actives: BTreeMap<PartitionId, &'static str>,
     pub(crate) withheld_since: BTreeMap<PartitionId, Moment>,
     pub(crate) faulty_since: BTreeMap<(PartitionId, NodeId), Moment>,
     pub(crate) problems: Vec<ProblemReport>,
@@ -147,6 +149,13 @@ impl Snapshot {
 
     pub(crate) fn is_live(&self, slot: &Slot) -> bool {
         self.detector.liveness(slot) == Liveness::Live
+    }
+
+    /// Whether a process with another id holds the slot of a member, as after the loss of its disk.
+    pub(crate) fn is_replaced(&self, id: NodeId, slot: &Slot, cx: &Context<'_>) -> bool {
+        let holder =
+            if *slot == cx.options.slot { Some(cx.me()) } else { self.peers.get(slot).map(|it| it.heartbeat.node_id) };
+        holder.is_some_and(|holder| holder != id)
     }
 
     /// The last heartbeats of the live peers.

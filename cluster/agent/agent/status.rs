@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use hotspare_cluster_core::compat;
-use hotspare_cluster_core::detector::ms;
+use hotspare_cluster_core::detector::{Cause, ms};
 use hotspare_cluster_core::history::EventKind;
 use hotspare_cluster_core::planner::failover_backoff;
 use hotspare_cluster_core::raft_status::RaftStatus;
 use hotspare_cluster_core::state::{Stage, State};
 use hotspare_cluster_core::tuning::Tuning;
-use hotspare_cluster_core::view::{Liveness, NodeView, PartitionView, View, WithheldView};
-use hotspare_types::{NodeId, Problem, WallTime};
+use hotspare_cluster_core::view::{Death, Liveness, NodeView, PartitionView, View, WithheldView};
+use hotspare_types::{NodeId, Problem, Slot, WallTime};
 
 use super::heartbeat::heartbeat;
 use super::node::Node;
@@ -56,10 +56,6 @@ fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
         );
         problems.push(Problem::IdentityRejected.report(text));
     }
-    if status.leader.is_none() {
-        let text = "no raft leader is known here: no failover is possible until a quorum of voters is back";
-        problems.push(Problem::NoLeader.report(text));
-    }
     for (&partition, &epoch) in known.fenced.iter() {
         let still =
             state.partitions.get(&partition).is_some_and(|p| p.epoch == epoch && p.active == Some(identity.node_id));
@@ -96,6 +92,7 @@ fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
         nodes,
         partitions: partitions(state, &cx.options.tuning, cx.wall),
         withheld: withheld.collect(),
+        kept_actives: findings.kept_actives,
         shortfall: leader.and_then(|leader| leader.shortfall.clone()),
         pause: state.paused(None, cx.wall).cloned(),
         operations: state.operations.running().map(|operation| state.with_progress(operation)).collect(),
@@ -133,32 +130,38 @@ fn nodes(known: &Snapshot, cx: &Context<'_>, own: &Heartbeat) -> Vec<NodeView> {
     let own_timeout_ms =
         live.clone().filter_map(|(_, peer)| peer.heartbeat.suspect_after_ms.get(&cx.options.slot)).max();
     let median_ms = median(live.filter_map(|(_, peer)| peer.clock_ahead_ms(cx)).chain([0]).collect());
-    let view = |(id, known): (&NodeId, &hotspare_cluster_core::state::Node)| {
+    let view = |(id, member): (&NodeId, &hotspare_cluster_core::state::Node)| {
         let mine = *id == own.node_id;
-        let peer = peers.get(&known.slot).filter(|p| p.heartbeat.node_id == *id);
+        let death = death(known, *id, &member.slot, cx);
+        let peer = peers.get(&member.slot).filter(|p| p.heartbeat.node_id == *id);
         let heartbeat = if mine { Some(own) } else { peer.map(|p| &p.heartbeat) };
-        let last_heard_ms = if mine { Some(0) } else { detector.age(&known.slot, cx.now).map(ms) };
+        let last_heard_ms = match death {
+            _ if mine => Some(0),
+            Some(Death::Replaced) => known.last_heard.get(id).map(|at| ms(cx.now.saturating_sub(*at))),
+            _ => detector.age(&member.slot, cx.now).map(ms),
+        };
         // The view has each report as of the node's last heartbeat.
         let delay_ms = peer.map_or(0, |peer| peer.report_age_ms(cx.now).saturating_sub(last_heard_ms.unwrap_or(0)));
         NodeView {
             node_id: *id,
-            slot: known.slot.clone(),
-            address: known.address.clone(),
-            zone: known.zone.clone(),
-            state: if mine { Liveness::Live } else { detector.liveness(&known.slot) },
+            slot: member.slot.clone(),
+            address: member.address.clone(),
+            zone: member.zone.clone(),
+            state: if death.is_some() { Liveness::Dead } else { detector.liveness(&member.slot) },
+            death,
             last_heard_ms,
-            incarnation: if mine { Some(cx.incarnation) } else { detector.incarnation(&known.slot) },
+            incarnation: if mine { Some(cx.incarnation) } else { detector.incarnation(&member.slot) },
             voter: cx.raft.voters.contains(id),
-            draining: known.drain.is_some(),
-            drain: known.drain.clone(),
-            store_uuid: known.store_uuid.clone(),
+            draining: member.drain.is_some(),
+            drain: member.drain.clone(),
+            store_uuid: member.store_uuid.clone(),
             last_log_index: heartbeat.and_then(|t| t.last_log_index),
             nofailover: heartbeat.is_some_and(|t| t.nofailover),
             preferred: heartbeat.is_some_and(|t| t.preferred),
-            suspect_after_ms: if mine { own_timeout_ms } else { own.suspect_after_ms.get(&known.slot) }.copied(),
+            suspect_after_ms: if mine { own_timeout_ms } else { own.suspect_after_ms.get(&member.slot) }.copied(),
             clock_ahead_ms: if mine { Some(0) } else { peer.and_then(|p| p.clock_ahead_ms(cx)) }
                 .map(|ms| ms - median_ms),
-            stopping: known.stopping || heartbeat.is_some_and(|t| t.report.stopping),
+            stopping: member.stopping || heartbeat.is_some_and(|t| t.report.stopping),
             version: heartbeat.map(|t| t.version.clone()),
             format_level: heartbeat.map(|t| compat::level(t.format_level)),
             leader: heartbeat.and_then(|t| t.leader),
@@ -166,6 +169,17 @@ fn nodes(known: &Snapshot, cx: &Context<'_>, own: &Heartbeat) -> Vec<NodeView> {
         }
     };
     cx.state.nodes.iter().map(view).collect()
+}
+
+fn death(known: &Snapshot, id: NodeId, slot: &Slot, cx: &Context<'_>) -> Option<Death> {
+    if known.is_replaced(id, slot, cx) {
+        return Some(Death::Replaced);
+    }
+    if known.detector.liveness(slot) != Liveness::Dead {
+        return None;
+    }
+    let is_silent = known.detector.verdict(slot, 0)?.cause == Cause::Silent;
+    Some(if is_silent { Death::Silence } else { Death::Exit })
 }
 
 /// Returns the lower median, so that all nodes pick the same reference clock.
@@ -183,6 +197,7 @@ fn partitions(state: &State, tuning: &Tuning, wall: WallTime) -> Vec<PartitionVi
             input: entry.input.clone(),
             epoch: entry.epoch,
             active: entry.active,
+            active_incarnation: entry.active_incarnation,
             standbys: entry.standbys.clone(),
             since: entry.since,
             confirmed: entry.stage == Stage::Confirmed,

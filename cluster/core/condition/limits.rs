@@ -43,6 +43,8 @@ impl Limits {
     };
     /// What the history adds up. Shorter waits are part of normal work.
     pub(crate) const HISTORY: Self = Self { silence_ms: 1_000, ..Self::any_wait(500) };
+    /// What makes a standby begin to watch, so that it knows the whole wait if the active then falls silent.
+    pub(crate) const DOUBT: Self = Self { backlog_ms: 1_000, ..Self::any_wait(1_000) };
     /// What keeps placement from relying on an active.
     pub(crate) const PLACEMENT: Self = Self { silence_ms: Wait::OUTAGE_MS, ..Self::any_wait(Wait::OUTAGE_MS) };
 

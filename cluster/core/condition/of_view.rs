@@ -1,23 +1,24 @@
 //! Reads the condition of a partition from a node's [`View`].
 
-use hotspare_types::{PartitionId, ProblemReport, ReplicaReport, Wait};
+use hotspare_types::{InputPartition, PartitionId, ProblemReport, ReplicaReport, Wait, WitnessReport};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Condition, Facts, Limits, RELAPSE_MS, resolve};
-use crate::view::{Liveness, NodeView, PartitionView, View};
+use crate::quorum::has_quorum;
+use crate::view::{Death, Liveness, NodeView, PartitionView, View};
 
 /// Whether a partition is being processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PartitionState {
-    /// The active is running.
+    /// The active is running, or a standby sees its commits.
     Active,
     /// A replica is becoming active, and has not made its first commit yet.
     Promoting,
     /// No node is processing the partition.
     NoActive,
-    /// This process has no current report from the active.
+    /// This process has no current report from the active, and no standby knows whether it works.
     Unknown,
 }
 
@@ -35,33 +36,69 @@ impl From<Condition> for PartitionState {
 /// The condition that the status and the metrics show.
 #[must_use]
 pub fn condition(view: &View, partition: &PartitionView) -> Condition {
-    working_node(view, partition).map_or(Condition::NoActive(None), |node| condition_on(node, partition))
+    let Some(node) = working_node(view, partition) else { return Condition::NoActive(None) };
+    let facts = Facts { witness: witness(view, partition), ..current_facts(view, node, partition) };
+    resolve(&facts, &status_limits(partition))
 }
 
-fn condition_on(node: &NodeView, partition: &PartitionView) -> Condition {
-    let mut limits = Limits::STATUS;
-    if partition.failovers_recent > 0 {
-        limits.loop_ms = RELAPSE_MS;
-    }
+/// Whether this node's standby should watch the partition in Kafka.
+#[must_use]
+pub fn needs_witness(view: &View, partition: PartitionId) -> bool {
+    let Some(partition) = view.partitions.get(partition.0 as usize) else { return false };
+    let is_working = |node| resolve(&current_facts(view, node, partition), &Limits::DOUBT) == Condition::Working;
+    let is_retired = |input: &InputPartition| view.live_reports().any(|it| it.retired_topics.contains(&input.topic));
+    !working_node(view, partition).is_some_and(is_working) && !partition.input.as_ref().is_some_and(is_retired)
+}
+
+/// What the watching standby with the newest commit has seen.
+pub(crate) fn witness(view: &View, partition: &PartitionView) -> Option<WitnessReport> {
+    let replicas = view.live_nodes().filter_map(|node| replica_on(node, partition.partition));
+    let witnesses = replicas.filter_map(|replica| Some((replica.next_input, replica.witness?)));
+    witnesses.max_by_key(|(next_input, witness)| (*next_input, witness.overdue_ms)).map(|(_, witness)| witness)
+}
+
+fn status_limits(partition: &PartitionView) -> Limits {
+    if partition.failovers_recent > 0 { Limits { loop_ms: RELAPSE_MS, ..Limits::STATUS } } else { Limits::STATUS }
+}
+
+/// The facts as of now, and as far as this node can rely on them.
+fn current_facts<'a>(view: &View, node: &'a NodeView, partition: &PartitionView) -> Facts<'a> {
     // The reported durations end when the report was sent.
-    let report_age_ms = node.last_heard_ms.unwrap_or(0);
-    resolve(&Facts { report_age_ms, ..facts(node, partition) }, &limits)
+    let facts = Facts { report_age_ms: node.last_heard_ms.unwrap_or(0), ..facts(node, partition) };
+    if !has_quorum(view) {
+        // This node may be in a minority, while the others go on.
+        let mut replicas = view.live_nodes().filter_map(|node| replica_on(node, partition.partition));
+        if replicas.any(|replica| replica.epoch > partition.epoch && !replica.barred) {
+            return Facts { liveness: Liveness::Unknown, silence_ms: u64::MAX, ..facts };
+        }
+        if facts.may_be_running {
+            return Facts { liveness: Liveness::Unknown, ..facts };
+        }
+    }
+    // A new process waits for a new order.
+    let has_restarted = node.state == Liveness::Live
+        && partition.active == Some(node.node_id)
+        && node.incarnation.is_some_and(|incarnation| incarnation != partition.active_incarnation);
+    if has_restarted { Facts { liveness: Liveness::Dead, ..facts } } else { facts }
 }
 
 pub(crate) fn facts<'a>(node: &'a NodeView, partition: &PartitionView) -> Facts<'a> {
     Facts {
         liveness: node.state,
-        silence_ms: node.last_heard_ms.unwrap_or(0),
+        silence_ms: node.last_heard_ms.unwrap_or(u64::MAX),
         replica: replica_on(node, partition.partition),
         report_age_ms: 0,
         is_confirmed: partition.confirmed,
+        may_be_running: node.death == Some(Death::Silence),
+        witness: None,
     }
 }
 
 /// The node that is meant to process a partition now. During a switchover, the old active works until its successor is ready.
 pub fn working_node<'a>(view: &'a View, partition: &PartitionView) -> Option<&'a NodeView> {
     let old = partition.handover_from.and_then(|id| view.node(id));
-    old.filter(|old| condition_on(old, partition).has_active()).or_else(|| view.node(partition.active?))
+    old.filter(|old| resolve(&facts(old, partition), &Limits::STATUS).has_active())
+        .or_else(|| view.node(partition.active?))
 }
 
 pub fn replica_on(node: &NodeView, partition: PartitionId) -> Option<&ReplicaReport> {

@@ -1,9 +1,9 @@
 //! The downtime of a partition that is down now, by the nodes' reports.
 
-use hotspare_types::{Epoch, Role, Wait};
+use hotspare_types::{Epoch, Role, Wait, WitnessReport};
 
 use super::{Evidence, Source, duration_ms};
-use crate::condition::of_view::{active_wait, condition, facts, replica_on, reseeding_node, working_node};
+use crate::condition::of_view::{active_wait, condition, facts, replica_on, reseeding_node, witness, working_node};
 use crate::condition::{Condition, Limits, RELAPSE_MS, resolve};
 use crate::history::whole_ms;
 use crate::kafka_outage::KafkaOutage;
@@ -42,13 +42,18 @@ fn alarming_evidence(view: &View, partition: &PartitionView) -> Option<Evidence>
     let condition = condition(view, partition);
     let replica = working_node(view, partition).and_then(|node| replica_on(node, partition.partition));
     if let Some(stall) = condition.stall().filter(|stall| stall.is_fault())
+        && !matches!(condition, Condition::NoActive(_))
         && replica.is_some_and(|replica| replica.role == Role::Active)
     {
         return Some(Source::InputStall.aged(stall.for_ms));
     }
     if matches!(condition, Condition::NoActive(_) | Condition::Promoting(_)) {
         let heard_ms = partition.active.and_then(|id| view.node(id)?.last_heard_ms);
-        return Some(Source::LastSign.aged(heard_ms.unwrap_or(0)));
+        let WitnessReport { advanced_ms, overdue_ms } = witness(view, partition).unwrap_or_default();
+        let waited_ms = condition.stall().map_or(0, |stall| stall.for_ms).max(overdue_ms);
+        // An active that was cut off from its peers may have worked for long after its last message.
+        let sign_ms = heard_ms.unwrap_or(0).min(advanced_ms.unwrap_or(u64::MAX));
+        return Some(Source::LastSign.aged(sign_ms.max(waited_ms)));
     }
     if reseeding_node(view, partition).is_some() {
         return Some(Source::NotRunning.aged(0));
@@ -120,6 +125,7 @@ mod tests {
             input: None,
             epoch: Epoch(1),
             active: Some(NodeId(1)),
+            active_incarnation: 1,
             standbys: vec![NodeId(2)],
             since: WallTime(0),
             confirmed: true,

@@ -7,6 +7,9 @@ use crate::history::{HistoryEvent, Reason, whole_ms};
 use crate::report::PromotionOutcome;
 use crate::state::Timing;
 
+/// A promotion that takes less time has needed no lost broker, or has found its successor at once.
+const BROKER_WAIT_MIN_MS: f64 = 500.0;
+
 /// What the Raft leader knows when a promotion has ended.
 pub struct Promotion<'a> {
     pub outcome: &'a PromotionOutcome,
@@ -21,6 +24,7 @@ pub struct Promotion<'a> {
     pub all_down_since: Option<WallTime>,
     /// The end of the last successful promotion.
     pub resumed_at: Option<WallTime>,
+    pub has_lost_broker: bool,
 }
 
 impl Promotion<'_> {
@@ -32,7 +36,10 @@ impl Promotion<'_> {
             Some(age_ms) => vec![Evidence { source: Source::OwnWait, age_ms }],
             None => signs.into_iter().chain(self.last_commit()).chain(self.last_promotion()).collect(),
         };
-        Timing { phases_ms, total_ms: duration_ms(&evidence).unwrap_or(0.0) }
+        let promotion_ms =
+            self.outcome.pause_ms.unwrap_or(self.measured.total_ms - self.measured.phases_ms.until_decision());
+        let waited_for_broker = self.has_lost_broker && promotion_ms >= BROKER_WAIT_MIN_MS;
+        Timing { phases_ms, total_ms: duration_ms(&evidence).unwrap_or(0.0), waited_for_broker }
     }
 
     /// The duration of the standstill, if all nodes were down.

@@ -279,6 +279,9 @@ pub struct HistoryEvent {
     /// Whether automatic changes were paused for the partition. A pause does not block operator requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
+    /// Whether the promotion was slow while Kafka had lost a broker. Predictions leave it out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waited_for_broker: bool,
     /// Error of a failed promotion.
     pub error: Option<String>,
     /// An operator's note.

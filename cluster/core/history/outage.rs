@@ -279,6 +279,14 @@ mod tests {
     }
 
     #[test]
+    fn the_last_outage_is_the_one_that_ended_last() {
+        let cold = event(1, 0, "process_dead", 10_000, 2_262.0);
+        let warm = HistoryEvent { from_incarnation: 8, ..event(2, 1, "process_dead", 10_005, 19.0) };
+        let statistics = crate::history::Statistics::of_events([&cold, &warm], WallTime(20_000));
+        assert_eq!(statistics.last[&OutageKind::Failover].events, [1]);
+    }
+
+    #[test]
     fn one_fault_is_one_outage_as_long_as_its_slowest_partition() {
         let kill = [event(1, 0, "process_dead", 1_000, 217.0), event(2, 1, "process_dead", 1_000, 244.0)];
         assert_eq!(summary(&kill, &[]), ["failover process_dead 244 ms [2, 1]"]);

@@ -17,6 +17,7 @@ const SAMPLES_MAX: usize = 20;
 const ELECTION_MS_MAX: f64 = 10_000.0;
 
 /// The medians of the newest failovers of one sort, each by its slowest partition, without the time for which they were withheld.
+/// Those that waited for a lost broker show how fast Kafka heals, and do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct TypicalFailover {
     /// The number of outages behind the medians.
@@ -33,7 +34,7 @@ pub struct Statistics {
     pub killed: Option<TypicalFailover>,
     pub silent: Option<TypicalFailover>,
     pub switchover_pause_ms: Option<f64>,
-    /// The newest outage of each kind.
+    /// The outage of each kind that ended last.
     pub last: BTreeMap<OutageKind, Outage>,
     /// Durations of the outages that failovers ended: reason, name of the statistic, milliseconds.
     pub durations: Vec<(Reason, &'static str, f64)>,
@@ -71,8 +72,10 @@ impl Statistics {
             let index = events.binary_search_by_key(outage.events.first()?, |event| event.seq).ok()?;
             Some(events[index])
         };
-        let failovers = || failed().filter_map(slowest);
-        let last: BTreeMap<_, _> = outages.iter().map(|outage| (outage.kind, outage)).collect();
+        let failovers = || failed().filter_map(slowest).filter(|event| !event.waited_for_broker);
+        let mut by_end: Vec<_> = outages.iter().collect();
+        by_end.sort_by_key(|outage| outage.until);
+        let last: BTreeMap<_, _> = by_end.into_iter().map(|outage| (outage.kind, outage)).collect();
         Self {
             killed: typical(failovers().filter(|event| event.reason == Reason::ProcessDead)),
             silent: typical(failovers().filter(|event| event.reason == Reason::Silent)),
@@ -88,7 +91,8 @@ impl Statistics {
 
 /// The median pause of the newest switchovers.
 pub(crate) fn typical_pause_ms<'a>(events: impl DoubleEndedIterator<Item = &'a HistoryEvent>) -> Option<f64> {
-    percentile(events.rev().filter_map(|event| event.pause_ms).take(SAMPLES_MAX), 50)
+    let usual = events.rev().filter(|event| !event.waited_for_broker);
+    percentile(usual.filter_map(|event| event.pause_ms).take(SAMPLES_MAX), 50)
 }
 
 /// Always returns one of the values, the same one as the status page.

@@ -124,6 +124,8 @@ impl Survey<'_> {
             replica: node.report().and_then(|report| report.replica(partition)),
             report_age_ms: 0,
             is_confirmed: entry.stage == Stage::Confirmed,
+            may_be_running: false,
+            witness: None,
         };
         resolve(&facts, limits)
     }

@@ -100,6 +100,7 @@ pub(super) fn record(
         operation: trigger.intent.operation,
         drill: false,
         paused: false,
+        waited_for_broker: false,
         error: None,
         note: None,
     };

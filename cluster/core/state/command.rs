@@ -211,9 +211,11 @@ pub struct OrderCommand {
 }
 
 /// Failover durations measured by the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Timing {
     /// The durations of the phases until the promotion order was committed.
     pub phases_ms: Phases,
     pub total_ms: f64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waited_for_broker: bool,
 }

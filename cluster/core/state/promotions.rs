@@ -59,6 +59,7 @@ impl State {
             operation: order.operation.or_else(|| self.running_drill().map(|drill| drill.id)),
             drill,
             paused,
+            waited_for_broker: false,
             error: None,
             note: None,
         };
@@ -192,6 +193,7 @@ impl State {
         {
             event.total_ms = Some(timing.total_ms);
             event.resumed_at = Some(at);
+            event.waited_for_broker = timing.waited_for_broker;
         } else {
             event.total_ms = None;
             event.resumed_at = None;

@@ -61,7 +61,11 @@ fn outcome(epoch: u64, result: PromotionResult) -> Command {
             pause_ms: Some(20.0),
             since_commit_ms: None,
         },
-        timing: Some(Timing { phases_ms: Phases { detect: 1.5, decide: 4.0, ..Phases::default() }, total_ms: 21.0 }),
+        timing: Some(Timing {
+            phases_ms: Phases { detect: 1.5, decide: 4.0, ..Phases::default() },
+            total_ms: 21.0,
+            ..Timing::default()
+        }),
         at: WallTime(9),
     }
 }

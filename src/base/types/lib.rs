@@ -50,7 +50,7 @@ pub use problem::{Problem, ProblemReport, Severity};
 pub use recent_max::RecentMax;
 pub use report::{
     IncidentKind, IncidentReport, InputSilence, OpenTransaction, PromotionPhases, PromotionPoint, ReplicaReport, Role,
-    Wait, WaitingOn,
+    Wait, WaitingOn, WitnessReport,
 };
 pub use wall_time::WallTime;
 

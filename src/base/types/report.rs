@@ -104,6 +104,9 @@ pub struct ReplicaReport {
     /// Active only: set while the whole input topic is silent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input_silence: Option<InputSilence>,
+    /// Standby only, while its node has no report of a working active.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub witness: Option<WitnessReport>,
 }
 
 impl ReplicaReport {
@@ -214,6 +217,15 @@ pub struct InputSilence {
     /// Whether `input.max_outage` is set, which declares that the topic never sleeps.
     #[serde(default)]
     pub is_outage: bool,
+}
+
+/// What Kafka has shown a standby of its partition, since the standby began to watch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WitnessReport {
+    /// The committed input offset has advanced within this time.
+    pub advanced_ms: Option<u64>,
+    /// For how long stable input has been due for a commit.
+    pub overdue_ms: u64,
 }
 
 fn is_zero(number: &u64) -> bool {

@@ -79,7 +79,10 @@ pub struct StatusDoc {
     /// The predicted duration of a failover or switchover now; null if unknown.
     #[serde(default)]
     pub predicted_ms: Option<PredictedDoc>,
-    /// The newest outage of each kind, newest first.
+    /// Set if a pause or `failover.observe_only` would withhold a failover. `tolerance` and `predicted_ms` ignore both.
+    #[serde(default)]
+    pub no_failover: Option<String>,
+    /// The outage of each kind that ended last, newest first.
     #[serde(default)]
     pub last_outages: Vec<Outage>,
     /// The outage that goes on now, if one is known.

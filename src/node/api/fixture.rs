@@ -59,6 +59,7 @@ fn node(id: u64, slot: &str, heard_ms: u64, replicas: Vec<ReplicaReport>) -> Nod
         address: format!("{slot}:7400"),
         zone: String::new(),
         state: Liveness::Live,
+        death: None,
         last_heard_ms: Some(heard_ms),
         incarnation: Some(id * 1000),
         voter: true,
@@ -95,6 +96,7 @@ fn partition(number: u32, epoch: u64, active: u64, standby: u64, age_ms: i64) ->
         partition: PartitionId(number),
         epoch: Epoch(epoch),
         active: Some(NodeId(active)),
+        active_incarnation: active * 1000,
         standbys: vec![NodeId(standby)],
         since: WallTime(NOW.0 - age_ms),
         confirmed: true,
@@ -205,6 +207,7 @@ pub fn events() -> Vec<HistoryEvent> {
         operation: None,
         drill: false,
         paused: false,
+        waited_for_broker: false,
         error: None,
         note: None,
     };

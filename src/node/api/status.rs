@@ -1,5 +1,6 @@
 //! Computes the status document as a pure function of a snapshot.
 
+mod causes;
 mod delivery;
 mod devices;
 mod kafka;
@@ -19,7 +20,7 @@ use hotspare_cluster_core::downtime::ongoing::unavailable_for_ms;
 use hotspare_cluster_core::health::takeover_obstacle;
 use hotspare_cluster_core::history::CandidateReason;
 use hotspare_cluster_core::kafka_outage::KafkaOutage;
-use hotspare_cluster_core::quorum::{has_quorum, is_majority_stopped};
+use hotspare_cluster_core::quorum::has_quorum;
 use hotspare_cluster_core::view::{Liveness, NodeView, PartitionView, View};
 use hotspare_types::{NodeId, PartitionId, ReplicaReport, Role, Slot, WallTime};
 pub use verdict::{LOSSES_SHOWN_MAX, recent_losses};
@@ -73,7 +74,8 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         tolerance: redundancy::tolerance(view, &partitions, redundancy::by_machine),
         node_tolerance: redundancy::tolerance(view, &partitions, redundancy::by_node),
         predicted_ms: prediction::predict(view, &partitions, &snapshot.settings)
-            .filter(|_| !is_majority_stopped(view) && !is_kafka_down(view)),
+            .filter(|_| has_quorum(view) && !is_kafka_down(view)),
+        no_failover: causes::no_failover(view),
         last_outages,
         ongoing_outage: ongoing_outage(view, snapshot.at),
         readings: readings::readings(view),

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_cluster_agent::Cluster;
 use hotspare_cluster_core::assignment::{Assignment, Assignments};
+use hotspare_cluster_core::condition::of_view::needs_witness;
 use hotspare_cluster_core::history::EventKind;
 use hotspare_cluster_core::operation::OperationKind;
 use hotspare_cluster_core::view::{Liveness, View};
@@ -145,6 +146,7 @@ impl Supervisor {
         }
         let of_topic = |partition| last_records_s.get(view.topic_of(partition))?.checked_mul(1000);
         self.context.statuses.set_last_records(of_topic);
+        self.context.watch_partitions(|partition| needs_witness(&view, partition));
         if let Some(clocks_ms) = wall_clocks_ms(&view, self.me) {
             self.context.statuses.observe_clocks(clocks_ms);
         }

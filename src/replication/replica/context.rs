@@ -13,8 +13,9 @@ use crate::control::PartitionEvent;
 use crate::fetch::Peers;
 use crate::machine::StateObserver;
 use crate::options::{ActiveOptions, CheckpointOptions};
+use crate::pacer::Situation;
 use crate::scheduler::Scheduler;
-use crate::status::{Statuses, log_ends, offset_watch};
+use crate::status::{Statuses, log_ends, offset_watch, witness};
 
 pub type GateFactory<M> = Box<dyn Fn(PartitionId) -> Box<dyn InputGate<M>> + Send + Sync>;
 
@@ -42,13 +43,18 @@ impl<M: StateMachine> Context<M> {
     /// Starts the periodic offset lookups, which end with the context.
     #[must_use]
     pub fn start(self) -> Arc<Self> {
-        self.scheduler
-            .workers
-            .spawn_service("offset-watch", offset_watch::run(Arc::downgrade(&self.log), self.statuses.clone()));
-        self.scheduler
-            .workers
-            .spawn_service("log-ends", log_ends::run(Arc::downgrade(&self.log), self.statuses.clone()));
+        let (workers, log) = (&self.scheduler.workers, Arc::downgrade(&self.log));
+        workers.spawn_service("offset-watch", offset_watch::run(log.clone(), self.statuses.clone()));
+        workers.spawn_service("log-ends", log_ends::run(log.clone(), self.statuses.clone()));
+        workers.spawn_service("witness", witness::run(log, self.statuses.clone()));
         Arc::new(self)
+    }
+
+    /// Has the standbys of the partitions in doubt judge them by Kafka alone. Call it several times a second.
+    pub fn watch_partitions(&self, is_doubted: impl Fn(PartitionId) -> bool) {
+        // The active may have nothing to publish, and shares its brokers with this node.
+        let pace = self.scheduler.pacer().pace(&self.options, Situation::default(), Instant::now());
+        self.statuses.set_witnesses(pace.interval.length, is_doubted);
     }
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod log_ends;
 pub(crate) mod offset_watch;
 mod replica;
 mod waiting;
+pub(crate) mod witness;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,6 +31,7 @@ pub use replica::{Activity, OwnCommit, PromotionBar, ReplicaStatus, SIZE_PERIOD,
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 pub use waiting::Waiting;
+pub use witness::Witness;
 
 use crate::machine::DigestChecks;
 use crate::queries::{Queries, QueryError, QueryResponse, TAIL_TIMEOUT};

@@ -53,6 +53,7 @@ impl World {
             _ => None,
         };
         self.checks.observer.note(fault);
+        self.checks.outage_reports.note(fault);
         let weather = Arc::clone(&self.weather);
         let mut weather = weather.lock();
         match fault {
@@ -168,7 +169,7 @@ impl World {
         }
     }
 
-    fn ask(&self, host: HostId, kind: OperationKind) {
+    pub(super) fn ask(&self, host: HostId, kind: OperationKind) {
         let Some(Seen { cluster, .. }) = self.seen(host) else { return };
         self.simulation.run_on(host, async move {
             let answer = cluster.submit(operators::request(kind), Some(operators::token_hash())).await;

@@ -140,7 +140,9 @@ fn a_routine_week_pages_nobody_and_leaves_no_warning() {
         cluster.broker.produce(&cluster.topic, &[0, 1].map(reading));
         cluster.wait_consumed();
         cluster.wait_until("the leader sees all partitions work", WITHIN, |cluster| {
-            let mut unavailable = cluster.nodes.iter().map(|node| node.metric("hotspare_unavailable_partitions", ""));
+            let leaders =
+                cluster.nodes.iter().filter(|node| node.metric("hotspare_under_replicated_partitions", "").is_some());
+            let mut unavailable = leaders.map(|node| node.metric("hotspare_unavailable_partitions", ""));
             unavailable.any(|count| count == Some(0.0)).then_some(())
         });
     };

@@ -165,6 +165,7 @@ impl Leader {
         known.findings = Arc::new(Findings {
             withheld_since: plan.withheld.iter().map(|it| (it.partition, since(it.partition))).collect(),
             withheld: plan.withheld.clone(),
+            kept_actives: plan.inaction.iter().filter_map(|(id, why)| Some((*id, why.explanation()?))).collect(),
             faulty_since: plan.faulty_since(&known.findings.faulty_since, cx.now),
             problems: plan.problems.clone(),
             counted,

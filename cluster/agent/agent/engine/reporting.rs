@@ -112,6 +112,7 @@ fn without_times(mut heartbeat: Heartbeat) -> Heartbeat {
     report.kafka_age_ms = 0;
     report.kafka_heard_ms = 0;
     report.kafka_gap_ms = 0;
+    report.kafka_round_trip_us = 0;
     report.kafka_problem = None;
     report.capacity = None;
     report.warnings.iter_mut().for_each(|warning| warning.text.clear());
@@ -130,6 +131,10 @@ fn without_times(mut heartbeat: Heartbeat) -> Heartbeat {
         replica.lag_ms = i64::from(replica.lag_ms > WARM_LAG_MS_MAX);
         replica.standstill_ms =
             u64::from(has_stopped_following(replica) || replica.standstill_ms >= Limits::STATUS.backlog_ms);
+        if let Some(witness) = &mut replica.witness {
+            witness.advanced_ms = None;
+            witness.overdue_ms = u64::from(witness.overdue_ms >= Limits::STATUS.backlog_ms);
+        }
         replica.commit_age_ms = None;
         replica.loop_age_ms = 0;
         replica.waiting_ms = 0;

@@ -77,16 +77,17 @@ groups:
       - record: cluster:hotspare_kafka_silence_seconds:min
         expr: |
           min by (cluster) (timestamp(hotspare_kafka_last_contact_timestamp_seconds) - hotspare_kafka_last_contact_timestamp_seconds)
+      # The Raft leader's count, or else the lowest of a follower. Without a quorum, HotspareNoQuorum stands for all consequences.
+      - record: cluster:hotspare_unavailable_partitions:with_quorum
+        expr: |
+          max by (cluster) (
+            hotspare_unavailable_partitions and on (cluster, slot) hotspare_raft_is_leader * hotspare_raft_has_leader == 1
+          )
+          or min by (cluster) (hotspare_unavailable_partitions unless on (cluster, slot) hotspare_raft_has_leader == 0)
       # A wait counts after 10 s, and Kafka drops a slow follower within 45 s.
-      # The roles are the only evidence if Prometheus reaches a leader that has lost its quorum, but not the new leader.
       - alert: HotsparePartitionStalled
         expr: |
-          (
-            max by (cluster) (hotspare_unavailable_partitions)
-            or 1 - min by (cluster) (max by (cluster, partition) (hotspare_replica_role{role="active"}))
-          ) > 0
-            unless on (cluster) max by (cluster) (hotspare_raft_has_leader) < 1
-            unless on (cluster) max by (cluster) (hotspare_raft_is_leader) < 1
+          cluster:hotspare_unavailable_partitions:with_quorum > 0
             unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 40s
         labels: {severity: critical}
@@ -337,7 +338,7 @@ groups:
       - alert: HotspareTopicSettingWrong
         expr: |
           max by (cluster, topic, setting) (hotspare_topic_setting_wrong{setting=~"cleanup.policy|topic_id|partitions"}) > 0
-            unless on (cluster) max by (cluster) (min_over_time(hotspare_unavailable_partitions[1m])) > 0
+            unless on (cluster) min_over_time(cluster:hotspare_unavailable_partitions:with_quorum[1m]) > 0
         for: 2m
         labels: {severity: critical}
         annotations:

@@ -146,7 +146,7 @@ catalogue! {
 
     NODES = "nodes", GaugeSum, Leader, ["state": ["live", "suspect", "dead", "draining", "removed"]], "Nodes by state; a node that never started counts as dead.";
     PARTITIONS = "partitions", GaugeSum, Leader, ["state": ["active", "promoting", "no_active"]], "Partitions by state.";
-    UNAVAILABLE_PARTITIONS = "unavailable_partitions", Gauge, Leader, [], "Partitions that are not being processed: no active, no commits, or no Kafka.";
+    UNAVAILABLE_PARTITIONS = "unavailable_partitions", Gauge, Node, [], "Partitions that this node knows to be stopped: no active, no commits, or no Kafka.";
     LONGEST_WAIT = "longest_wait_seconds", Gauge, Leader, ["on": ["input", "commit", "quota", "refused", "size_limit", "schema", "reseed"]], "The longest current wait of any partition, by what its active waits for. A failover that does not help does not reset it.";
     PROMOTABLE_STANDBYS = "promotable_standbys", Gauge, Leader, ["partition": ANY], "Standbys that have caught up and could take over now. Absent while no node reaches Kafka.";
     PARTITION_INPUT = "partition_input_info", Gauge, Leader, ["partition": ANY, "topic": ANY, "topic_partition": ANY], "What each partition reads, in a cluster with several input topics. Always 1.";

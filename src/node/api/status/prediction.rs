@@ -18,6 +18,9 @@ const RECORDS_PER_MS: f64 = 100.0;
 /// The default duration of each promotion phase in milliseconds: the medians of the benchmark run [`BUILT_IN_FROM`].
 pub const PROMOTION_MS: [(&str, f64); 4] = [("decide", 5.2), ("fence", 5.5), ("catch_up", 0.8), ("first_output", 7.5)];
 
+/// The requests to Kafka that a promotion sends one after the other.
+const PROMOTION_ROUND_TRIPS: f64 = 4.0;
+
 /// What each further active of a failed node adds until the last one is back. Their promotions share the brokers. Measured with
 /// 32 to 64 actives over TLS, with Kafka and all nodes on the same two cores.
 const PER_ACTIVE_MS: f64 = 5.0;
@@ -78,12 +81,17 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
     let queueing = |partition: &PartitionDoc, measured: Option<TypicalFailover>| {
         node(partition).filter(|_| measured.is_none()).map_or(0.0, |node| queueing_ms(actives[&node]))
     };
+    // The built-in times are those of a Kafka on the same machine, and an earlier successor may have been nearer to it.
+    let distance = |partition: &PartitionDoc, measured_ms: Option<f64>| {
+        (round_trips_ms(view, partition) - measured_ms.unwrap_or(0.0)).max(0.0)
+    };
     (!partitions.is_empty()).then(|| PredictedDoc {
         killed: worst(&|partition| {
             let estimate = DETECT_KILLED_MS + elect(partition) + promotion;
             Some(
                 history.killed.map_or(estimate, |typical| typical.total_ms)
                     + queueing(partition, history.killed)
+                    + distance(partition, measured)
                     + catch_up_ms(partition, true)?,
             )
         }),
@@ -91,12 +99,27 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
             Some(
                 silent(partition)
                     + queueing(partition, history.silent.or(history.killed))
+                    + distance(partition, history.silent.map(|typical| typical.promotion_ms).or(measured))
                     + catch_up_ms(partition, true)?,
             )
         }),
-        switchover: worst(&|partition| Some(switchover + catch_up_ms(partition, false)?)),
+        switchover: worst(&|partition| {
+            Some(
+                switchover
+                    + distance(partition, history.switchover_pause_ms.or(measured))
+                    + catch_up_ms(partition, false)?,
+            )
+        }),
         measured_failovers: history.killed.iter().chain(&history.silent).map(|typical| typical.samples).sum(),
     })
+}
+
+/// The time that a promotion of the most distant standby that could take over spends on the way to Kafka.
+fn round_trips_ms(view: &View, partition: &PartitionDoc) -> f64 {
+    let candidates = partition.standbys.iter().filter(|standby| standby.promotable);
+    let reports = candidates.filter_map(|standby| view.node(standby.node_id)?.report.as_ref());
+    let round_trip_us = reports.map(|report| report.kafka_round_trip_us).max().unwrap_or(0);
+    PROMOTION_ROUND_TRIPS * f64::from(round_trip_us) / 1000.0
 }
 
 /// The catch-up time of the least lagging standby that could take over, if any. `takes_cold` includes standbys that lag too much
@@ -180,6 +203,31 @@ mod tests {
         let first = prediction_from(Reason::ProcessDead, Phases::default(), &[700.0]);
         assert_eq!((first.killed, first.silent, first.measured_failovers), (Some(700.0), Some(1_010.0), 1));
         near(prediction_from(Reason::ProcessDead, Phases::default(), &[500.0, 1_000.0, 640.0]).killed, 640.0);
+    }
+
+    #[test]
+    fn a_failover_that_waited_for_a_lost_broker_predicts_nothing() {
+        let event = HistoryEvent { total_ms: Some(9_800.0), waited_for_broker: true, ..events().remove(1) };
+        let found = prediction_after(|view| view.statistics = Statistics::of_events([&event], NOW));
+        assert_eq!(found, prediction_after(|_| {}));
+    }
+
+    #[test]
+    fn a_standby_far_from_kafka_is_slower_whatever_was_measured() {
+        let far = |view: &mut View| view.nodes[1].report.as_mut().unwrap().kafka_round_trip_us = 50_000;
+        let found = prediction_after(far);
+        near(found.killed, 19.2 + 200.0);
+        near(found.silent, 329.0 + 200.0);
+        near(found.switchover, 13.8 + 200.0);
+        for (measured_ms, wanted_ms) in [(20.0, 200.0), (230.0, 230.0)] {
+            let event =
+                HistoryEvent { phases_ms: Phases::default(), total_ms: Some(measured_ms), ..events().remove(1) };
+            let found = prediction_after(|view| {
+                far(view);
+                view.statistics = Statistics::of_events([&event], NOW);
+            });
+            near(found.killed, wanted_ms);
+        }
     }
 
     #[test]

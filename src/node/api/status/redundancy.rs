@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hotspare_cluster_core::capacity::Shortfall;
+use hotspare_cluster_core::condition::Limits;
 use hotspare_cluster_core::quorum::judge_voters;
 use hotspare_cluster_core::view::{NodeView, View};
 use hotspare_types::{NodeId, Problem};
@@ -44,8 +45,11 @@ pub(super) fn tolerance(view: &View, partitions: &[PartitionDoc], unit: fn(&Node
 /// The nodes of a partition's working active and promotable standbys.
 fn copies<'a>(view: &'a View, partition: &PartitionDoc) -> impl Iterator<Item = &'a NodeView> {
     let active = partition.active.as_ref().and_then(|active| view.node(active.node_id));
-    let is_working =
-        |node: &&NodeView| partition.state == PartitionState::Active && !node.has_broken_path(partition.partition);
+    let is_working = |node: &&NodeView| {
+        partition.state == PartitionState::Active
+            && Limits::STATUS.is_heard(node.state, node.last_heard_ms.unwrap_or(0))
+            && !node.has_broken_path(partition.partition)
+    };
     let standbys = partition.standbys.iter().filter(|standby| standby.promotable);
     standbys.filter_map(|standby| view.node(standby.node_id)).chain(active.filter(is_working))
 }

@@ -1,3 +1,5 @@
+mod conditions;
+
 use hotspare_cluster_core::readings::{ReadingCounts, RecentReadings, RefusingPartitions};
 use hotspare_cluster_core::view::Liveness;
 use hotspare_types::{NodeId, Offset, OpenTransaction, PartitionId, Problem, ReplicaReport, Role};
@@ -53,7 +55,7 @@ type Change = fn(&mut Snapshot);
 fn a_partition_without_a_working_active_is_an_outage() {
     let cases: [(Change, &str); 5] = [
         (|s| s.view.partitions[0].active = None, "no active for 0"),
-        (|s| s.view.nodes[0].state = Liveness::Dead, "no active for 0"),
+        (|s| s.view.nodes[0].state = Liveness::Dead, "node hotspare-0 is dead"),
         (|s| role(s, 0, 0, Role::Fenced), "no active for 0"),
         (|s| role(s, 0, 0, Role::Promoting), "being promoted for 0"),
         (|s| s.view.partitions.clear(), "no partition is known here"),
@@ -74,8 +76,8 @@ fn other_problems_degrade_the_cluster() {
         (|s| role(s, 1, 0, Role::Restoring), standby),
         (|s| role(s, 1, 0, Role::Divergent), standby),
         (|s| s.view.nodes[1].draining = true, standby),
-        (|s| s.view.leader = None, "no quorum is known here"),
-        (|s| s.view.is_leader = true, "no quorum has responded to the Raft leader yet"),
+        (|s| s.view.leader = None, "no quorum, so no failover is possible: no Raft leader"),
+        (|s| s.view.is_leader = true, "no quorum, so no failover is possible: too few voters"),
         (|s| s.view.problems.push(Problem::RaftStopped.report("raft has stopped")), "raft has stopped"),
         (|s| s.topics = Some("topic x has y".into()), "topic x has y"),
         (|s| reported(s, 0, 0).problem = Some("odd".into()), "partition 0: odd"),
@@ -399,7 +401,7 @@ fn a_kafka_outage_is_one_problem() {
         lose_kafka(s, 2..3);
         s.view.nodes[..2].iter_mut().for_each(|node| node.state = Liveness::Suspect);
     });
-    assert!(isolated.summary.starts_with("no promotable standby"), "{}", isolated.summary);
+    assert!(isolated.summary.starts_with("no quorum"), "{}", isolated.summary);
 }
 
 #[test]

@@ -5,16 +5,15 @@ use std::collections::BTreeMap;
 use hotspare_cluster_core::condition::of_view::{
     active_wait, condition, partition_problem, replica_on, reseeding_node, working_node,
 };
-use hotspare_cluster_core::condition::{Cause, Stall};
+use hotspare_cluster_core::condition::{Cause, Condition, Stall};
 use hotspare_cluster_core::health::network_advice;
 use hotspare_cluster_core::history::Incident;
-use hotspare_cluster_core::operation::Pause;
-use hotspare_cluster_core::quorum::{are_cut_off, has_quorum, is_majority_stopped};
+use hotspare_cluster_core::quorum::are_cut_off;
 use hotspare_cluster_core::report::ConfigState;
 use hotspare_cluster_core::view::{Liveness, PartitionView, View};
 use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport, Role, Wait, WaitingOn};
 
-use super::{Snapshot, is_kafka_down, kafka, readings, redundancy};
+use super::{Snapshot, causes, is_kafka_down, kafka, readings, redundancy};
 use crate::document::{Finding, HealthState, NodeDoc, PartitionDoc, PartitionState, PredictedDoc, StatusDoc};
 use crate::health::KAFKA_AGE_MAX;
 
@@ -44,10 +43,11 @@ fn losses(view: &View, findings: &mut Vec<Finding>) {
 
 /// Fills in health, problems and summary.
 pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
-    let mut findings: Vec<Finding> = Vec::new();
+    let mut findings = causes::findings(document, &snapshot.view);
     findings.extend(redundancy::problem(&snapshot.view));
     partitions(document, snapshot, &mut findings);
-    control_plane(document, snapshot, &mut findings);
+    findings.extend(causes::pauses(document));
+    withheld_failovers(document, &mut findings);
     nodes(document, &mut findings);
     peer_links(&snapshot.view, &mut findings);
     other_settings(&snapshot.view, &mut findings);
@@ -72,6 +72,8 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     let mut seen = std::collections::BTreeSet::new();
     findings.retain(|finding| seen.insert(finding.text.clone()));
     document.notes = redundancy::notes(document, &snapshot.view);
+    let kept_actives: Vec<_> = causes::kept_actives(document, &snapshot.view).collect();
+    document.notes.extend(kept_actives);
     document.notes.extend(findings.extract_if(.., |finding| finding.health == HealthState::Ok));
     for finding in findings.iter_mut().chain(&mut document.notes) {
         finding.runbook_url = finding.code.map(|code| format!("{}#{}", snapshot.runbooks_url, code.runbook()));
@@ -89,7 +91,10 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     };
     let would_lack_memory = document.notes.iter().any(|note| note.code == Some(Problem::ReplicaDoesNotFit));
     let memory = if would_lack_memory { "; a failure would leave too little memory for standbys" } else { "" };
-    document.summary = format!("{what}{survives}{memory}{}", predicted(document));
+    document.summary = match &document.no_failover {
+        Some(no_failover) => format!("{what}; {no_failover}"),
+        None => format!("{what}{survives}{memory}{}", predicted(document)),
+    };
     document.problems = findings.iter().map(|finding| finding.text.clone()).collect();
     document.findings = findings;
 }
@@ -171,7 +176,8 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<Probl
 
 /// The stall of a replica that has the active role, with the problem that explains it, if any.
 fn active_stall(view: &View, partition: &PartitionView) -> Option<(Stall, Option<String>)> {
-    let stall = condition(view, partition).stall()?;
+    let condition = condition(view, partition);
+    let stall = condition.stall().filter(|_| !matches!(condition, Condition::NoActive(_)))?;
     let node = working_node(view, partition)?;
     let replica = replica_on(node, partition.partition)?;
     if replica.role != Role::Active || replica.reseeding {
@@ -252,28 +258,7 @@ fn partitions(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Find
     }
 }
 
-fn control_plane(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Finding>) {
-    let is_listed = snapshot.view.problems.iter().any(|problem| problem.code == Problem::NoLeader);
-    if is_majority_stopped(&snapshot.view) {
-        let stopped = snapshot.view.nodes.iter().filter(|node| node.raft_stopped());
-        let slots: Vec<_> = stopped.map(|node| node.slot.0.as_str()).collect();
-        let text = format!("no quorum, so no failover is possible: {} cannot write the Raft log", slots.join(", "));
-        findings.push(Finding::new(Problem::RaftStopped, text));
-    } else if !has_quorum(&snapshot.view) && !is_listed {
-        let text = match (snapshot.view.is_leader, document.quorum_age_ms) {
-            (true, Some(age)) => format!("no quorum has responded to the Raft leader for {age} ms"),
-            (true, None) => "no quorum has responded to the Raft leader yet".to_owned(),
-            (false, _) => "no quorum is known here; actives keep working, but no failover is possible".to_owned(),
-        };
-        findings.push(Finding::new(Problem::NoQuorum, text));
-    }
-    for (what, pause) in pauses(document) {
-        let text = format!(
-            "{what} paused by {} until {}: \"{}\"; to end the pause, run hotspare resume",
-            pause.by, pause.until, pause.reason
-        );
-        findings.push(Finding::new(Problem::FailoverPaused, text));
-    }
+fn withheld_failovers(document: &StatusDoc, findings: &mut Vec<Finding>) {
     for withheld in &document.withheld {
         let until = withheld.remaining_ms.map(|ms| format!(", {ms} ms to go")).unwrap_or_default();
         let candidates: Vec<String> =
@@ -288,12 +273,6 @@ fn control_plane(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<F
             ),
         ));
     }
-}
-
-fn pauses(document: &StatusDoc) -> impl Iterator<Item = (String, &Pause)> {
-    let whole = document.pause.iter().map(|pause| ("automatic failover is".to_owned(), pause));
-    let of = |p: &PartitionDoc| format!("automatic failover of {} is", p.partition);
-    whole.chain(document.partitions.iter().filter_map(move |p| Some((of(p), p.pause.as_ref()?))))
 }
 
 fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
@@ -312,17 +291,6 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
             partition.partition, partition.failovers_recent, partition.next_failover_held_ms
         );
         findings.push(Finding::new(Problem::FailoverFlapping, text));
-    }
-    for node in &document.nodes {
-        let state = match node.state {
-            Liveness::Live => continue,
-            Liveness::Unknown => "not heard of yet",
-            Liveness::Suspect => "suspect",
-            Liveness::Dead => "dead",
-            Liveness::Stopped => "stopped",
-        };
-        let since = node.last_heard_ms.map(|ms| format!(", last heard {ms} ms ago")).unwrap_or_default();
-        findings.push(Finding::new(Problem::NodeDown, format!("node {} is {state}{since}", node.slot)));
     }
     for node in document.nodes.iter().filter(|node| node.state == Liveness::Live) {
         // This node's own disk failures are reported separately, in more detail.

@@ -44,6 +44,7 @@ fn event() -> HistoryEvent {
         operation: None,
         drill: false,
         paused: false,
+        waited_for_broker: false,
         error: None,
         note: None,
     }

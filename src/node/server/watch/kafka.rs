@@ -5,7 +5,7 @@
 
 mod probes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -22,6 +22,8 @@ use crate::health::Health;
 use crate::replication::Statuses;
 
 const TICK: Duration = Duration::from_millis(250);
+/// The fastest round trip of this many polls is the usual one. A single ping may wait behind other work.
+const ROUND_TRIP_POLLS: usize = 64;
 
 /// The watcher runs until it is dropped.
 pub(crate) struct KafkaWatch {
@@ -43,6 +45,8 @@ struct Known {
     /// Whether `problem` is an error that names its repair.
     has_repair: bool,
     probes: Probes,
+    /// The round trip to the most distant broker at each recent poll, newest first.
+    round_trips: VecDeque<Duration>,
 }
 
 impl Known {
@@ -102,6 +106,11 @@ impl KafkaWatch {
             kafka_age_ms: ms(now - contact.last),
             kafka_heard_ms: ms(contact.last - contact.first),
             kafka_gap_ms: ms(contact.gap.get(now)),
+            kafka_round_trip_us: known
+                .round_trips
+                .iter()
+                .min()
+                .map_or(0, |it| it.as_micros().try_into().unwrap_or(u32::MAX)),
             kafka_problem_code: known.problem.as_ref().map(|problem| problem.code),
             kafka_problem: known.problem.as_ref().map(|problem| problem.text.clone()),
             kafka_problem_has_repair: known.problem.is_some().then_some(known.has_repair),
@@ -143,6 +152,10 @@ impl KafkaWatch {
         self.health.record_kafka_response(Instant::now());
         if known.has(Problem::KafkaError) {
             tracing::info!("kafka answers again");
+        }
+        if let Some(slowest) = round_trips.into_values().max() {
+            known.round_trips.push_front(slowest);
+            known.round_trips.truncate(ROUND_TRIP_POLLS);
         }
         known.partitions = if topic == Topic::Input { count } else { None };
         known.problem = throttling(&self.log.throttled()).map(|text| Problem::KafkaThrottled.report(text));

@@ -33,6 +33,10 @@ impl Backlog {
         }
     }
 
+    pub(crate) fn settled(&self) -> Offset {
+        self.settled
+    }
+
     /// Input may wait for this commit interval.
     pub(crate) fn allow(&mut self, interval: Duration) {
         self.interval = if self.since.is_some() { self.interval.max(interval) } else { interval };

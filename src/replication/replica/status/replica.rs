@@ -12,7 +12,7 @@ use hotspare_types::{
     Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport, Role, WaitingOn,
 };
 
-use super::{Backlog, InputStatus, RECENT_PERIOD, Waiting};
+use super::{Backlog, InputStatus, RECENT_PERIOD, Waiting, Witness};
 use crate::machine::{DigestChecks, Replica};
 use crate::rate::Rate;
 
@@ -20,6 +20,8 @@ use crate::rate::Rate;
 const PROBLEM_CHARS_MAX: usize = 1_000;
 /// An active queues for a thread when its input arrives, when its commit ends, and when it yields.
 const WAITS_PER_LOOP: u32 = 3;
+/// A standby whose fetch is this late may miss commits.
+const FETCH_LATE: Duration = Duration::from_secs(2);
 /// A state grows and shrinks periodically, so the planner gets its peak of at least this long.
 pub const SIZE_PERIOD: Duration = Duration::from_hours(1);
 
@@ -78,6 +80,8 @@ pub struct ReplicaStatus<C, S> {
     /// Empty unless the replica is meant to be the active.
     pub waiting: Waiting,
     pub backlog: Backlog,
+    /// Set while a standby judges its partition by Kafka alone.
+    pub witness: Option<Witness>,
     /// When the replica should next hear from the changelog. `None` while it is the active, or loads a checkpoint.
     pub follow_due_at: Option<Instant>,
     /// When the last checkpoint was written.
@@ -249,6 +253,14 @@ impl<C: ProgressCounters, S> ReplicaStatus<C, S> {
         (self.lso.0 - self.applied.0).max(0)
     }
 
+    /// The committed input offset, if the replica is a standby that sees each commit promptly.
+    pub(crate) fn followed_input(&self, now: Instant) -> Option<Offset> {
+        let is_following = self.role == Role::Standby
+            && self.lag_records() == 0
+            && self.follow_due_at.is_some_and(|due_at| now < due_at + FETCH_LATE);
+        Some(self.progress.as_ref().filter(|_| is_following)?.next_input_offset)
+    }
+
     /// The short report for the heartbeat. The node adds the state machine's figures.
     #[must_use]
     pub fn report(&self, partition: PartitionId, now: Instant) -> ReplicaReport {
@@ -292,6 +304,7 @@ impl<C: ProgressCounters, S> ReplicaStatus<C, S> {
             reseeding: self.reseeding && matches!(self.role, Role::Promoting | Role::Active),
             last_record_s: self.input.last_record_ms.map(|time_ms| time_ms / 1000),
             input_silence: self.input.silence,
+            witness: self.witness.and_then(|witness| witness.report(self.followed_input(now)?, age_ms)),
             open_transaction: match self.open_transaction {
                 Some((offset, since)) if self.role == Role::Active => {
                     Some(OpenTransaction { offset, for_ms: age_ms(since) })

@@ -44,7 +44,7 @@ fn unknown_values_are_question_marks() {
         (node.state, node.last_heard_ms, node.report) = (Liveness::Unknown, None, None);
     }));
     for line in [
-        "plant-a ?  OUTAGE: no active for 1; survives 0 failures; input lag unknown",
+        "plant-a ?  OUTAGE: no quorum, so no failover is possible: no Raft leader that reaches one is known here; survives 0 failures; input lag unknown",
         "hotspare-0   3  ?           1        0        ?      ?     ?",
         "0     42  hotspare-0 (?)  3d04h  hotspare-2 (2)                    1 of 1           ?",
         "1      9  none            ?      hotspare-1 (912k, restoring)      0 of 1           ?",

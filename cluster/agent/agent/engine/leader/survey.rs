@@ -94,8 +94,7 @@ fn peer_survey<'a>(known: &'a Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slo
     let Some(peer) = known.peers.get(slot) else {
         return NodeSurvey { liveness, last_heard_ms, verdicts, ..NodeSurvey::default() };
     };
-    // A different node id in the same slot means that the disk was replaced, so the old node is gone.
-    let is_replaced = peer.heartbeat.node_id != id;
+    let is_replaced = known.is_replaced(id, slot, cx);
     let incarnation = if is_replaced { None } else { detector.incarnation(slot) };
     NodeSurvey {
         liveness: if is_replaced && liveness == Liveness::Live { Liveness::Dead } else { liveness },

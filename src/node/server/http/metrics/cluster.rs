@@ -6,7 +6,6 @@ use std::time::Duration;
 use hotspare_api::document::{PartitionState, PredictedDoc};
 use hotspare_api::status::{LOSSES_SHOWN_MAX, is_kafka_down, recent_losses};
 use hotspare_cluster_core::can_stop::can_stop;
-use hotspare_cluster_core::downtime::ongoing::unavailable_for_ms;
 use hotspare_cluster_core::history::{LastChange, Outage, OutageKind};
 use hotspare_cluster_core::operation::Operation;
 use hotspare_cluster_core::quorum::has_quorum;
@@ -82,9 +81,11 @@ fn device_table(page: &mut Page, table: &hotspare_types::sensors::device_table::
     }
 }
 
-/// Exports the node and partition metrics, but only on a Raft leader with a quorum.
+/// Exports the node and partition metrics. All but the first need a Raft leader with a quorum.
 pub(super) fn planner(page: &mut Page, scrape: &ScrapeInput<'_>) {
     let (view, status) = (scrape.view, scrape.status);
+    let unavailable = status.ongoing_outage.as_ref().map_or(0, |outage| outage.partitions.len());
+    page.one(&all::UNAVAILABLE_PARTITIONS, Some(count(unavailable)));
     if !view.is_leader || !has_quorum(view) {
         return;
     }
@@ -127,8 +128,6 @@ pub(super) fn planner(page: &mut Page, scrape: &ScrapeInput<'_>) {
         }
     });
     let too_few = status.partitions.iter().filter(|partition| partition.promotable < status.settings.standbys).count();
-    let unavailable = view.partitions.iter().filter(|partition| unavailable_for_ms(view, partition).is_some());
-    page.one(&all::UNAVAILABLE_PARTITIONS, Some(count(unavailable.count())));
     page.one(&all::FAILOVER_PREDICTION_SAMPLES, status.predicted_ms.map(|it| count(it.measured_failovers)));
     page.one(&all::UNDER_REPLICATED, Some(count(too_few)));
     let [outages, sleeping] = [&status.findings, &status.notes]

@@ -81,13 +81,14 @@ export function verdict(state) {
   const killed = status.predicted_ms?.killed;
   const source = status.predicted_ms?.measured_failovers ? "" : " (built-in times)";
   const predicted = typeof killed === "number" ? `Predicted failover ${(killed / 1000).toFixed(2)} s${source}.` : "";
+  const outlook = status.no_failover ? `${sentence(status.no_failover)}.` : survives + predicted;
   const delay = inputDelay(status) && `, but ${inputDelay(status)} behind the input`;
   return {
     look: status.health,
     word: WORDS[status.health],
     text:
       worst === undefined ? `${counted(status.partitions.length, "partition")}, all active${delay}` : sentence(worst),
-    more: status.has_quorum ? survives + predicted : withoutQuorum(status),
+    more: status.has_quorum ? outlook : withoutQuorum(status),
   };
 }
 
@@ -103,7 +104,14 @@ export function inputDelay({ input_lag: lag }) {
 function withoutQuorum(status) {
   const voters = status.nodes.filter((node) => node.voter);
   const seen = voters.filter((node) => node.state === "live").map((node) => shown(node.slot));
-  return `${self(status)} hears ${seen.length} of ${counted(voters.length, "voter")}: ${seen.join(", ")}. The actives of these nodes go on working. No failover and no change is possible until a quorum is back.`;
+  const unknown = countUnknown(status);
+  const doubt = unknown ? `The state of ${counted(unknown, "partition")} is unknown here. ` : "";
+  return `${self(status)} hears ${seen.length} of ${counted(voters.length, "voter")}: ${seen.join(", ")}. ${doubt}No failover and no change is possible until a quorum is back.`;
+}
+
+/** @param {Status} status */
+function countUnknown({ partitions }) {
+  return partitions.filter((partition) => partition.state === "unknown").length;
 }
 
 const self = (/** @type {Status} */ status) => shown(status.self.slot);
@@ -193,7 +201,7 @@ function tile(label, value, note, bad = false) {
 export function tiles(state) {
   const { status } = state;
   if (!status) return [];
-  const { tolerance, partitions } = status;
+  const { partitions } = status;
   const isLagKnown =
     status.outdated_partitions.length === 0 || partitions.some((partition) => partition.input_lag_records);
   const waiting = partitions.reduce(
@@ -201,16 +209,7 @@ export function tiles(state) {
     partitions[0],
   );
   return [
-    tile(
-      "Survives",
-      tolerance === null ? "?" : tolerance === 0 ? "no failure" : counted(tolerance, "failure"),
-      tolerance === null
-        ? "until the problem above is solved"
-        : tolerance === 0
-          ? "the next one may be an outage"
-          : "whichever node it is",
-      !tolerance,
-    ),
+    survivesTile(status),
     standbysTile(status),
     failoverTile(status),
     outageTile(status, now(state)),
@@ -223,13 +222,23 @@ export function tiles(state) {
   ];
 }
 
+/** @param {Status} status */
+function survivesTile({ tolerance, no_failover: noFailover }) {
+  const label = "Survives";
+  if (tolerance === null) return tile(label, "?", "until the problem above is solved", true);
+  if (tolerance === 0) return tile(label, "no failure", "the next one may be an outage", true);
+  const note = noFailover ? "only if an operator fails over" : "whichever node it is";
+  return tile(label, counted(tolerance, "failure"), note, Boolean(noFailover));
+}
+
 /**
  * A warning shows the prediction that misses its objective.
  * @param {Status} status
  */
-function failoverTile({ predicted_ms: predicted, settings, has_quorum: hasQuorum }) {
+function failoverTile({ predicted_ms: predicted, settings, has_quorum: hasQuorum, no_failover: noFailover }) {
   const label = "Next failover";
   if (!predicted || !hasQuorum) return tile(label, "not possible", "until the problem above is solved", true);
+  if (noFailover) return tile(label, "withheld", shown(noFailover), true);
   const { killed, silent, measured_failovers: measured } = predicted;
   if (killed === null) return tile(label, "not possible", "no standby could take over", true);
   const source = measured ? `from ${counted(measured, "measured failover")}` : "from built-in times";
@@ -258,9 +267,11 @@ function standbysTile({ partitions, settings: { standbys }, has_quorum: hasQuoru
  * @param {Status} status
  * @param {number} nowMs
  */
-function outageTile({ ongoing_outage: ongoing, last_outages: outages, has_quorum: hasQuorum, settings }, nowMs) {
+function outageTile(status, nowMs) {
+  const { ongoing_outage: ongoing, last_outages: outages, has_quorum: hasQuorum, settings } = status;
   if (ongoing) {
-    const note = `so far; ${counted(ongoing.partitions.length, "partition")} down`;
+    const others = countUnknown(status) ? `, ${countUnknown(status)} unknown` : "";
+    const note = `so far; ${counted(ongoing.partitions.length, "partition")} down${others}`;
     return tile("Outage now", span(nowMs - Date.parse(ongoing.at)), note, true);
   }
   if (!hasQuorum) return tile("Last outage", "?", "nothing is recorded without a quorum", true);

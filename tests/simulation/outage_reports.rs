@@ -1,0 +1,102 @@
+//! Checks that nodes report an outage when Kafka shows one, and none while all partitions work (P9).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use hotspare_api::status::ongoing_outage;
+use hotspare_os::simulation::HostId;
+use hotspare_os::simulation::faults::Fault;
+use hotspare_types::{PartitionId, WallTime};
+
+use crate::world::{NAMES, Seen};
+
+/// A node must report input that has waited this long beyond the commit interval.
+const REPORTED_WITHIN: Duration = Duration::from_secs(15);
+/// A partition works while it commits input this soon after the commit interval.
+const LATE_MAX: Duration = Duration::from_secs(1);
+/// A node must report no outage once all partitions have worked for this long.
+const CLEARED_WITHIN: Duration = Duration::from_secs(8);
+
+struct Timeline {
+    next_input: i64,
+    advanced_at: Duration,
+    waiting_since: Option<Duration>,
+}
+
+#[derive(Default)]
+pub struct OutageReports {
+    partitions: BTreeMap<PartitionId, Timeline>,
+    /// When some partition was last seen not to work.
+    troubled_at: Duration,
+    /// What keeps a host from running or from reaching Kafka. `None` stands for all hosts.
+    handicaps: BTreeSet<(Option<HostId>, &'static str)>,
+    /// Since when a host has held a replica, without any handicap.
+    able_since: BTreeMap<(HostId, PartitionId), Duration>,
+    /// How often a node had to report an outage.
+    pub due_reports: u64,
+}
+
+impl OutageReports {
+    pub fn record(&mut self, partition: PartitionId, next_input: i64, has_input: bool, now: Duration) {
+        let new = || Timeline { next_input, advanced_at: now, waiting_since: None };
+        let timeline = self.partitions.entry(partition).or_insert_with(new);
+        if timeline.next_input != next_input {
+            *timeline = new();
+        }
+        timeline.waiting_since = has_input.then(|| timeline.waiting_since.unwrap_or(now));
+    }
+
+    pub fn note(&mut self, fault: Fault) {
+        let (host, handicap, is_on) = match fault {
+            Fault::Crash(host, _) => (Some(host), "down", true),
+            Fault::Frozen(host, is_on) => (Some(host), "frozen", is_on),
+            Fault::KafkaCut(host, is_on) => (Some(host), "cut", is_on),
+            Fault::KafkaStall(host, is_on) => (Some(host), "stall", is_on),
+            Fault::KafkaPath(host, path) => (Some(host), "path", path.is_some()),
+            Fault::KafkaSilent(is_on) => (None, "silent", is_on),
+            _ => return,
+        };
+        self.able_since.retain(|(able, _), _| host.is_some_and(|host| host != *able));
+        // A host that is down runs no node to check.
+        if is_on && handicap != "down" {
+            self.handicaps.insert((host, handicap));
+        } else {
+            self.handicaps.remove(&(host, handicap));
+        }
+    }
+
+    /// An active may let input wait for `interval`.
+    pub fn check(&mut self, nodes: &[(HostId, Seen)], interval: Duration, now: Duration) -> Result<(), String> {
+        if self.partitions.is_empty() || self.partitions.values().any(|it| now > it.advanced_at + interval + LATE_MAX) {
+            self.troubled_at = now;
+        }
+        for (host, node) in nodes {
+            if self.handicaps.iter().any(|(of, _)| of.is_none_or(|of| of == *host)) {
+                continue;
+            }
+            let reported =
+                ongoing_outage(&node.cluster.view(), WallTime(0)).map(|it| it.partitions).unwrap_or_default();
+            let name = NAMES[host.0];
+            for (partition, timeline) in &self.partitions {
+                if node.statuses.get(*partition).is_none() {
+                    self.able_since.remove(&(*host, *partition));
+                    continue;
+                }
+                let able_since = *self.able_since.entry((*host, *partition)).or_insert(now);
+                let has_lasted = |since: Duration, time| now >= since.max(able_since) + interval + time;
+                if let Some(since) = timeline.waiting_since.filter(|since| has_lasted(*since, REPORTED_WITHIN)) {
+                    self.due_reports += 1;
+                    if !reported.contains(partition) {
+                        return Err(format!(
+                            "input of {partition} has waited for {:?}, and {name} reports no outage",
+                            now - since
+                        ));
+                    }
+                } else if has_lasted(self.troubled_at, CLEARED_WITHIN) && !reported.is_empty() {
+                    return Err(format!("all partitions work, and {name} reports an outage of {reported:?}"));
+                }
+            }
+        }
+        Ok(())
+    }
+}
