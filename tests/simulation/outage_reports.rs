@@ -32,6 +32,8 @@ pub struct OutageReports {
     handicaps: BTreeSet<(Option<HostId>, &'static str)>,
     /// Since when a host has held a replica, without any handicap.
     able_since: BTreeMap<(HostId, PartitionId), Duration>,
+    /// Since when a host has reported an outage at each check.
+    reporting_since: BTreeMap<HostId, Duration>,
     /// How often a node had to report an outage.
     pub due_reports: u64,
 }
@@ -70,12 +72,19 @@ impl OutageReports {
         if self.partitions.is_empty() || self.partitions.values().any(|it| now > it.advanced_at + interval + LATE_MAX) {
             self.troubled_at = now;
         }
+        let reporting_before = std::mem::take(&mut self.reporting_since);
         for (host, node) in nodes {
             if self.handicaps.iter().any(|(of, _)| of.is_none_or(|of| of == *host)) {
                 continue;
             }
             let reported =
                 ongoing_outage(&node.cluster.view(), WallTime(0)).map(|it| it.partitions).unwrap_or_default();
+            let reporting_since = reporting_before.get(host).copied().unwrap_or(now);
+            if !reported.is_empty() {
+                self.reporting_since.insert(*host, reporting_since);
+            }
+            // A failover is a true outage, even if it is too short for the commits to show it.
+            let is_lasting = !reported.is_empty() && now > reporting_since + interval + LATE_MAX;
             let name = NAMES[host.0];
             for (partition, timeline) in &self.partitions {
                 if node.statuses.get(*partition).is_none() {
@@ -92,7 +101,7 @@ impl OutageReports {
                             now - since
                         ));
                     }
-                } else if has_lasted(self.troubled_at, CLEARED_WITHIN) && !reported.is_empty() {
+                } else if has_lasted(self.troubled_at, CLEARED_WITHIN) && is_lasting {
                     return Err(format!("all partitions work, and {name} reports an outage of {reported:?}"));
                 }
             }

@@ -138,7 +138,7 @@ fn a_drill_on_quiet_hourly_windows_times_the_faults_and_leaves_no_trace() {
         let (code, printed) = Drill::start(cluster, &["switchover"]).end(cluster);
         // Without a leader, which the first drill may just have killed, no node can check the lease.
         let is_refused = printed.contains("by alice has been running since");
-        assert!(code == 3 && (is_refused || printed.contains("no raft leader")), "{code} {printed}");
+        assert!(code == 3 && (is_refused || printed.contains("no quorum")), "{code} {printed}");
         is_refused.then_some(())
     });
     let (code, printed) = drill.end(&mut cluster);
