@@ -83,7 +83,7 @@ pub struct NodeReport {
     /// The longest gap between Kafka responses in the last 10 to 20 seconds, or 0 if not reported.
     #[serde(default)]
     pub kafka_gap_ms: u64,
-    /// The usual round trip to the most distant broker, or 0 if it is not measured.
+    /// The usual round trip to a broker, or 0 if it is not measured.
     #[serde(default)]
     pub kafka_round_trip_us: u32,
     /// `failover.observe_only`.

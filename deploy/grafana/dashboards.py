@@ -144,7 +144,7 @@ def overview():
                          (f'min by (cluster) (hotspare_availability_ratio{{{C}}}) or max by (cluster) (cluster:hotspare_availability:ratio30d{{{C}}})', "{{cluster}}"), unit="percentunit").min(None).axis_soft_min(0.999).max(1)
     return (
         board("hotspare-overview", "hotspare: Overview")
-        .with_panel(tile("Partitions not working", "No active, no commits, or no Kafka. Must be 0.", f'max by (cluster) (hotspare_unavailable_partitions{{{C}}})', steps=((None, "green"), (1, "red"))))
+        .with_panel(tile("Partitions not working", "No active, no commits, or no Kafka. Must be 0.", f'max by (cluster) (cluster:hotspare_unavailable_partitions:with_quorum{{{C}}})', steps=((None, "green"), (1, "red"))))
         .with_panel(tile("Nodes not live", "Dead or suspect.", f'sum by (cluster) (hotspare_nodes{{{C},state=~"dead|suspect"}})', steps=((None, "green"), (1, "orange"))))
         .with_panel(tile("Survives failures", "How many machines may fail, whichever they are.", f'max by (cluster) (hotspare_failure_tolerance{{{C}}})', steps=((None, "red"), (1, "green"))))
         .with_panel(tile("Fewest promotable standbys", "Of all partitions.", f'min by (cluster) (hotspare_promotable_standbys{{{C}}})', steps=((None, "red"), (1, "green"))))

@@ -1,5 +1,7 @@
 //! Reads the condition of a partition from a node's [`View`].
 
+use std::time::Duration;
+
 use hotspare_types::{InputPartition, PartitionId, ProblemReport, ReplicaReport, Wait, WitnessReport};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -41,13 +43,18 @@ pub fn condition(view: &View, partition: &PartitionView) -> Condition {
     resolve(&facts, &status_limits(partition))
 }
 
-/// Whether this node's standby should watch the partition in Kafka.
+/// If this node's standby should watch the partition in Kafka, returns the long commit interval that the active has last reported, or zero.
 #[must_use]
-pub fn needs_witness(view: &View, partition: PartitionId) -> bool {
-    let Some(partition) = view.partitions.get(partition.0 as usize) else { return false };
+pub fn needs_witness(view: &View, partition: PartitionId) -> Option<Duration> {
+    let partition = view.partitions.get(partition.0 as usize)?;
+    let node = working_node(view, partition);
     let is_working = |node| resolve(&current_facts(view, node, partition), &Limits::DOUBT) == Condition::Working;
     let is_retired = |input: &InputPartition| view.live_reports().any(|it| it.retired_topics.contains(&input.topic));
-    !working_node(view, partition).is_some_and(is_working) && !partition.input.as_ref().is_some_and(is_retired)
+    if node.is_some_and(is_working) || partition.input.as_ref().is_some_and(is_retired) {
+        return None;
+    }
+    let active = node.and_then(|node| replica_on(node, partition.partition));
+    Some(Duration::from_millis(active.map_or(0, |active| active.long_interval_ms)))
 }
 
 /// What the watching standby with the newest commit has seen.

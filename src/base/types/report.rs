@@ -104,6 +104,9 @@ pub struct ReplicaReport {
     /// Active only: set while the whole input topic is silent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input_silence: Option<InputSilence>,
+    /// Active only: its commit interval, if that is longer than a quiet partition's default.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub long_interval_ms: u64,
     /// Standby only, while its node has no report of a working active.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness: Option<WitnessReport>,

@@ -50,11 +50,12 @@ impl<M: StateMachine> Context<M> {
         Arc::new(self)
     }
 
-    /// Has the standbys of the partitions in doubt judge them by Kafka alone. Call it several times a second.
-    pub fn watch_partitions(&self, is_doubted: impl Fn(PartitionId) -> bool) {
+    /// Has the standbys of the partitions in doubt judge them by Kafka alone. `doubt` returns the least commit interval of such a partition.
+    /// Call it several times a second.
+    pub fn watch_partitions(&self, doubt: impl Fn(PartitionId) -> Option<Duration>) {
         // The active may have nothing to publish, and shares its brokers with this node.
         let pace = self.scheduler.pacer().pace(&self.options, Situation::default(), Instant::now());
-        self.statuses.set_witnesses(pace.interval.length, is_doubted);
+        self.statuses.set_witnesses(|partition| Some(doubt(partition)?.max(pace.interval.length)));
     }
 }
 

@@ -135,6 +135,7 @@ fn without_times(mut heartbeat: Heartbeat) -> Heartbeat {
             witness.advanced_ms = None;
             witness.overdue_ms = u64::from(witness.overdue_ms >= Limits::STATUS.backlog_ms);
         }
+        replica.long_interval_ms = replica.long_interval_ms.min(1);
         replica.commit_age_ms = None;
         replica.loop_age_ms = 0;
         replica.waiting_ms = 0;

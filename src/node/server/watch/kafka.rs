@@ -25,6 +25,12 @@ const TICK: Duration = Duration::from_millis(250);
 /// The fastest round trip of this many polls is the usual one. A single ping may wait behind other work.
 const ROUND_TRIP_POLLS: usize = 64;
 
+/// One distant broker may hold none of the cluster's partitions.
+fn lower_median(mut round_trips: Vec<Duration>) -> Option<Duration> {
+    round_trips.sort_unstable();
+    round_trips.get(round_trips.len().checked_sub(1)? / 2).copied()
+}
+
 /// The watcher runs until it is dropped.
 pub(crate) struct KafkaWatch {
     log: Arc<dyn Log>,
@@ -45,7 +51,7 @@ struct Known {
     /// Whether `problem` is an error that names its repair.
     has_repair: bool,
     probes: Probes,
-    /// The round trip to the most distant broker at each recent poll, newest first.
+    /// The median of the round trips to the brokers at each recent poll, newest first.
     round_trips: VecDeque<Duration>,
 }
 
@@ -153,8 +159,8 @@ impl KafkaWatch {
         if known.has(Problem::KafkaError) {
             tracing::info!("kafka answers again");
         }
-        if let Some(slowest) = round_trips.into_values().max() {
-            known.round_trips.push_front(slowest);
+        if let Some(median) = lower_median(round_trips.into_values().collect()) {
+            known.round_trips.push_front(median);
             known.round_trips.truncate(ROUND_TRIP_POLLS);
         }
         known.partitions = if topic == Topic::Input { count } else { None };
@@ -243,6 +249,13 @@ fn throttling(pauses: &BTreeMap<String, Duration>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_distant_broker_does_not_set_the_round_trip() {
+        let median_ms =
+            |ms: &[u64]| Some(lower_median(ms.iter().copied().map(Duration::from_millis).collect())?.as_millis());
+        assert_eq!([&[][..], &[80, 1], &[1, 80, 2], &[80, 1, 70]].map(median_ms), [None, Some(1), Some(2), Some(70)]);
+    }
 
     #[test]
     fn other_responses_do_not_hide_a_failed_poll() {

@@ -14,6 +14,7 @@ use hotspare_types::{
 
 use super::{Backlog, InputStatus, RECENT_PERIOD, Waiting, Witness};
 use crate::machine::{DigestChecks, Replica};
+use crate::pacer::{Interval, QUIET_INTERVAL};
 use crate::rate::Rate;
 
 /// The max number of characters of a problem text in a heartbeat.
@@ -304,6 +305,12 @@ impl<C: ProgressCounters, S> ReplicaStatus<C, S> {
             reseeding: self.reseeding && matches!(self.role, Role::Promoting | Role::Active),
             last_record_s: self.input.last_record_ms.map(|time_ms| time_ms / 1000),
             input_silence: self.input.silence,
+            long_interval_ms: match self.input.commit_interval {
+                Some(Interval { length, .. }) if self.role == Role::Active && length > QUIET_INTERVAL => {
+                    length.as_millis().try_into().unwrap_or(u64::MAX)
+                }
+                _ => 0,
+            },
             witness: self.witness.and_then(|witness| witness.report(self.followed_input(now)?, age_ms)),
             open_transaction: match self.open_transaction {
                 Some((offset, since)) if self.role == Role::Active => {

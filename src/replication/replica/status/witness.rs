@@ -58,13 +58,13 @@ impl Witness {
 }
 
 impl<M: StateMachine> Statuses<M> {
-    /// Starts and ends the watches. Input may wait for `interval` before it is due for a commit.
-    pub(crate) fn set_witnesses(&self, interval: Duration, is_doubted: impl Fn(PartitionId) -> bool) {
+    /// Starts and ends the watches. For a partition in doubt, `interval` returns how long input may wait for its commit.
+    pub(crate) fn set_witnesses(&self, interval: impl Fn(PartitionId) -> Option<Duration>) {
         let now = Instant::now();
         for (partition, replica) in self.0.replicas.lock().iter() {
-            let is_wanted = is_doubted(*partition);
-            replica.update(|status| match status.followed_input(now) {
-                Some(committed) if is_wanted => {
+            let interval = interval(*partition);
+            replica.update(|status| match (status.followed_input(now), interval) {
+                (Some(committed), Some(interval)) => {
                     let witness = status.witness.get_or_insert_default();
                     witness.look(committed, now);
                     witness.backlog.allow(interval);

@@ -1,5 +1,6 @@
 //! What `hotspare-2` says of partition 0, of which it holds the standby, when it does not hear the active on `hotspare-0`.
 
+use hotspare_cluster_core::condition::of_view::needs_witness;
 use hotspare_cluster_core::operation::Pause;
 use hotspare_cluster_core::view::{Death, Liveness};
 use hotspare_types::{Epoch, PartitionId, Problem, Role, WitnessReport};
@@ -25,6 +26,16 @@ fn verdict(status: &StatusDoc) -> (PartitionState, Option<u64>) {
 
 fn pause() -> Option<Pause> {
     Some(Pause { by: "alice".to_owned(), reason: "test".to_owned(), at: NOW, until: NOW.after(60_000) })
+}
+
+#[test]
+fn the_standby_allows_the_commit_interval_that_the_silent_active_has_reported() {
+    status_after(|s| {
+        reported(s, 0, 0).long_interval_ms = 30_000;
+        assert_eq!(needs_witness(&s.view, PartitionId(0)), None);
+        lose(s, 0, None);
+        assert_eq!(needs_witness(&s.view, PartitionId(0)), Some(std::time::Duration::from_secs(30)));
+    });
 }
 
 #[test]
