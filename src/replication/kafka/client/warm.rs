@@ -22,7 +22,7 @@ pub(super) async fn connect(clients: &ClientFactory, partition: PartitionId) -> 
     let [writes, reads] = needed_lanes(clients, &[partition], false).await?;
     for (brokers, lanes) in [(&clients.writing, writes), (&clients.reading, reads)] {
         for (address, lane) in lanes {
-            brokers.pool.connection(&address, lane).await?;
+            brokers.connection(&address, lane).await?;
         }
     }
     Ok(())

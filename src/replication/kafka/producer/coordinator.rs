@@ -164,7 +164,7 @@ impl Coordinator {
 
     /// Whether a lookup names another coordinator than `address`. A failed lookup does not count.
     async fn has_moved(&self, address: &str, begin: Instant) -> bool {
-        if !self.may_have_moved(address, begin) {
+        if !self.brokers.has_left(address).await && !self.may_have_moved(address, begin) {
             return false;
         }
         matches!(self.find().await, Ok(Ok(current)) if current != address)
@@ -200,7 +200,10 @@ impl Coordinator {
                 Ok(address) => {
                     // Stop waiting if another broker has become the coordinator: this one may be dead.
                     let is_coordinator = || async { !self.has_moved(&address, begin).await };
-                    let sent = pool.connection(&address, Lane::Coordinator).await?.send(request);
+                    let sent = match pool.connection_while(&address, Lane::Coordinator, is_coordinator).await {
+                        Err(RequestError::TimedOut(_)) if begin.elapsed() < within => continue,
+                        connection => connection?.send(request),
+                    };
                     let response = async { sent?.wait_while(self.transaction_timeout, is_coordinator).await }.await;
                     self.unanswered.fetch_or(response.is_err(), Ordering::Relaxed);
                     let response = match response {

@@ -146,7 +146,10 @@ impl Leaders {
         let in_use = self.connections.iter().flatten().find(|connection| connection.address() == leader).cloned();
         let connection = match in_use {
             Some(connection) => connection,
-            None => self.coordinator.brokers.pool.connection(&leader, Lane::Produce).await?,
+            None => {
+                let is_leader = || async { !self.has_moved(topic, &leader).await };
+                self.coordinator.brokers.pool.connection_while(&leader, Lane::Produce, is_leader).await?
+            }
         };
         Ok(Arc::clone(self.connections[topic].insert(connection)))
     }

@@ -33,7 +33,7 @@ pub(crate) async fn append(
         .with_topic_data(vec![TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(data)]);
     brokers.refresh(topic).await?;
     let leader = brokers.leader(topic, 0).await?;
-    let pending = brokers.pool.connection(&leader, Lane::Produce).await?.send(&request)?;
+    let pending = brokers.connection(&leader, Lane::Produce).await?.send(&request)?;
     let response = brokers.wait(pending).await?;
     match response.responses.first().and_then(|found| found.partition_responses.first()) {
         Some(result) => check("Produce", topic, result.error_code),

@@ -17,7 +17,7 @@ use tokio::sync::mpsc::unbounded_channel;
 
 use uuid::Uuid;
 
-use super::connection::{Pending, ping_request};
+use super::connection::{Connection, Pending, ping_request};
 use super::merger::Merger;
 use super::metadata::{TopicMetadata, topic_metadata};
 use super::pool::{Lane, Pool};
@@ -30,6 +30,8 @@ use crate::log::OffsetSpec;
 const HEDGE_AFTER: Duration = Duration::from_millis(250);
 /// The shorter response timeout that applies when the request can be retried at another broker.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The partitions that wait for a silent broker share a list of the brokers that is no older than this.
+const BROKER_LIST_AGE_MAX: Duration = Duration::from_millis(250);
 
 /// Bits of `topic_authorized_operations`, and its value if the broker does not report permissions.
 const MAY_READ: i32 = 1 << 3;
@@ -68,6 +70,8 @@ struct Cache {
     /// Counts the changes of `topics`.
     version: u64,
     by_id: BTreeMap<i32, String>,
+    /// When `by_id` was last refreshed.
+    listed_at: Option<Instant>,
     topics: BTreeMap<String, Arc<TopicMetadata>>,
     /// The address of each coordinator, and when it was looked up.
     coordinators: BTreeMap<(CoordinatorType, String), (String, Instant)>,
@@ -109,13 +113,35 @@ impl Brokers {
         Ok(all)
     }
 
+    /// Whether Kafka no longer lists a broker. It removes a lost broker when it moves that broker's leaders and coordinators.
+    pub(crate) async fn has_left(self: &Arc<Self>, address: &str) -> bool {
+        let needs_lookup = {
+            let cache = self.cache.lock();
+            cache.by_id.len() > 1 && cache.listed_at.is_none_or(|at| at.elapsed() >= BROKER_LIST_AGE_MAX)
+        };
+        if needs_lookup && self.metadata(&[]).await.is_err() {
+            return false;
+        }
+        self.id_of(address).is_none()
+    }
+
+    /// Waits for a connection as long as the broker belongs to the cluster.
+    pub(crate) async fn connection(
+        self: &Arc<Self>,
+        address: &str,
+        lane: Lane,
+    ) -> Result<Arc<Connection>, RequestError> {
+        let was_listed = self.id_of(address).is_some();
+        self.pool.connection_while(address, lane, || async { !(was_listed && self.has_left(address).await) }).await
+    }
+
     /// Sends a request that the broker answers at once.
     pub(crate) async fn send<R: SupportedRequest>(
-        &self,
+        self: &Arc<Self>,
         address: &str,
         request: &R,
     ) -> Result<Pending<R::Response>, RequestError> {
-        self.pool.connection(address, Lane::Control).await?.send(request)
+        self.connection(address, Lane::Control).await?.send(request)
     }
 
     /// Waits for the response to a request of [`Self::send`].
@@ -128,27 +154,30 @@ impl Brokers {
         pending.wait_while(self.timeout, keep_waiting).await
     }
 
-    /// Sends a request to one broker and waits for the response.
-    pub(crate) async fn call<R: SupportedRequest>(
-        &self,
-        address: &str,
-        request: &R,
-    ) -> Result<R::Response, RequestError> {
-        self.call_on(Lane::Control, address, request).await
+    /// Sends a request to one broker and waits for the response. It makes no lookups, so lookups can use it.
+    async fn call<R: SupportedRequest>(&self, address: &str, request: &R) -> Result<R::Response, RequestError> {
+        self.exchange(|| self.pool.connection(address, Lane::Control), request).await
     }
 
+    /// Sends a request to a leader or a coordinator, and waits for the response.
     pub(super) async fn call_on<R: SupportedRequest>(
-        &self,
+        self: &Arc<Self>,
         lane: Lane,
         address: &str,
         request: &R,
     ) -> Result<R::Response, RequestError> {
-        let connection = self.pool.connection(address, lane).await?;
+        self.exchange(|| self.connection(address, lane), request).await
+    }
+
+    async fn exchange<R: SupportedRequest, F: Future<Output = Result<Arc<Connection>, RequestError>>>(
+        &self,
+        connect: impl Fn() -> F,
+        request: &R,
+    ) -> Result<R::Response, RequestError> {
+        let connection = connect().await?;
         match async { self.wait(connection.send(request)?).await }.await {
             // A new connection may work.
-            Err(_) if !connection.is_open() => {
-                self.wait(self.pool.connection(address, lane).await?.send(request)?).await
-            }
+            Err(_) if !connection.is_open() => self.wait(connect().await?.send(request)?).await,
             response => response,
         }
     }
@@ -230,6 +259,7 @@ impl Brokers {
         let (from, response) = self.call_hedged(&request).await?;
         let mut cache = self.cache.lock();
         cache.version += 1;
+        cache.listed_at = Some(Instant::now());
         cache.by_id =
             response.brokers.iter().map(|broker| (broker.node_id.0, address(&broker.host, broker.port))).collect();
         let Cache { by_id, topics: cached, .. } = &mut *cache;
@@ -322,7 +352,7 @@ impl Brokers {
         let cached: Vec<_> = topics.iter().map(|topic| self.cached(topic)).collect();
         let leaders: BTreeSet<_> = cached.iter().flat_map(|topic| topic.leaders()).collect();
         for leader in leaders {
-            self.call(leader, &ping_request()).await?;
+            self.call_on(Lane::Control, leader, &ping_request()).await?;
         }
         Ok(())
     }
@@ -388,7 +418,7 @@ impl Brokers {
     }
 
     /// Measures the round-trip time to each broker.
-    pub(crate) async fn measure_round_trips(&self) {
+    pub(crate) async fn measure_round_trips(self: &Arc<Self>) {
         let brokers = self.cache.lock().by_id.clone();
         self.round_trips.lock().retain(|id, _| id.parse().is_ok_and(|id: i32| brokers.contains_key(&id)));
         for (id, address) in brokers {
@@ -399,8 +429,8 @@ impl Brokers {
         }
     }
 
-    async fn measure_round_trip(&self, address: &str) -> Result<Duration, RequestError> {
-        let connection = self.pool.connection(address, Lane::Control).await?;
+    async fn measure_round_trip(self: &Arc<Self>, address: &str) -> Result<Duration, RequestError> {
+        let connection = self.connection(address, Lane::Control).await?;
         let begin = Instant::now();
         self.pool.probe(address);
         let ping = connection.send(&ping_request())?;

@@ -25,7 +25,7 @@ use crate::error::{RequestError, check};
 use crate::properties::text;
 
 /// How often a caller that waits for a response checks whether to give up.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Dropping it closes the connection.
 pub(crate) struct Connection(Arc<Shared>);

@@ -9,7 +9,7 @@ use hotspare_os::services::spawn_io;
 use hotspare_os::sync::Mutex;
 use hotspare_os::task;
 
-use super::connection::{Connection, ping_request};
+use super::connection::{CHECK_INTERVAL, Connection, ping_request};
 use crate::auth::access::{Access, Settings};
 use crate::error::RequestError;
 use crate::record::Topic;
@@ -154,6 +154,33 @@ impl Pool {
             (Some(connection), _) => Ok(connection),
             (None, Some(failure)) if failure.at >= begin => Err(failure.error),
             (None, _) => self.connect(address, &broker).await.map(|connection| broker.add(lane, connection)),
+        }
+    }
+
+    /// Like [`Self::connection`], but gives up when `keep_waiting` returns false. A frozen broker accepts a connection, and then stays
+    /// silent until the timeout. The attempt continues, because the broker may only be slow.
+    pub(crate) async fn connection_while<F: Future<Output = bool>>(
+        self: &Arc<Self>,
+        address: &str,
+        lane: Lane,
+        mut keep_waiting: impl FnMut() -> F,
+    ) -> Result<Arc<Connection>, RequestError> {
+        if let Some(connection) = self.open_connection(address, lane) {
+            return Ok(connection);
+        }
+        let this = Arc::clone(self);
+        let to = address.to_owned();
+        let attempt = spawn_io(async move { this.connection(&to, lane).await });
+        let give_up = async {
+            task::sleep(CHECK_INTERVAL).await;
+            while keep_waiting().await {
+                task::sleep(CHECK_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            Ok(result) = attempt => result,
+            () = give_up => Err(RequestError::TimedOut(address.to_owned())),
         }
     }
 
@@ -345,6 +372,18 @@ mod tests {
         assert_eq!(pool.waiting(), 1);
         drop(request);
         assert_eq!(pool.waiting(), 0);
+    }
+
+    #[test]
+    fn a_request_stops_waiting_for_a_frozen_broker_that_is_no_longer_needed() {
+        let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = frozen.local_addr().unwrap().to_string();
+        let access = Access::new(Arc::new(|_| Ok(Properties::new())), ClientKind::Consumer);
+        let pool = Pool::new(access, Duration::from_secs(6_000));
+        let mut is_needed = [true, false].into_iter();
+        let keep_waiting = || std::future::ready(is_needed.next().unwrap());
+        let result = task::block_on(pool.connection_while(&address, Lane::Coordinator, keep_waiting));
+        assert!(matches!(result, Err(RequestError::TimedOut(_))) && is_needed.next().is_none());
     }
 
     #[test]
