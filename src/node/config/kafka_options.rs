@@ -27,10 +27,24 @@ impl KafkaSection {
 }
 
 impl Sections {
+    /// The client properties with this node's rack, unless the user has set `client.rack`.
+    fn clients_in_rack(&self) -> PropertySource {
+        let clients = self.kafka.clients(&self.cluster.name);
+        if !self.kafka.read_from_zone {
+            return clients;
+        }
+        let rack = self.kafka.racks.get(&self.node.zone).unwrap_or(&self.node.zone).clone();
+        Arc::new(move |kind| {
+            let mut properties = clients(kind)?;
+            properties.entry("client.rack".to_owned()).or_insert_with(|| rack.clone());
+            Ok(properties)
+        })
+    }
+
     #[must_use]
     pub fn kafka_options(&self) -> KafkaOptions {
         KafkaOptions {
-            clients: self.kafka.clients(&self.cluster.name),
+            clients: self.clients_in_rack(),
             group_id: self.kafka.group_id.clone(),
             cluster: self.cluster.name.clone(),
             topics: self.topic_names(),
@@ -87,6 +101,21 @@ impl Sections {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_rack_is_the_zone_or_its_name_and_only_on_request() {
+        let rack = |more: &str| {
+            let sets =
+                "cluster.name=plant cluster.expected_slots=a,b,c input.topic=t kafka.properties.bootstrap.servers=k";
+            let sets = Vec::from_iter(format!("{sets} node.zone=west {more}").split_whitespace().map(str::to_owned));
+            let options = crate::load(None, std::iter::empty(), &sets).unwrap().kafka_options();
+            (options.clients)(ClientKind::Consumer).unwrap().remove("client.rack")
+        };
+        assert_eq!(rack(""), None);
+        assert_eq!(rack("kafka.read_from_zone=true kafka.racks.east=az1").unwrap(), "west");
+        assert_eq!(rack("kafka.read_from_zone=true kafka.racks.west=az2").unwrap(), "az2");
+        assert_eq!(rack("kafka.read_from_zone=true kafka.consumer.client.rack=own").unwrap(), "own");
+    }
 
     #[test]
     fn a_client_id_of_the_users_own_is_kept() {

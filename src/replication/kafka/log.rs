@@ -109,6 +109,9 @@ pub trait Reader: Send {
     /// Lets the reader pause after records have arrived at the end of a partition, to fetch more with one request.
     fn set_linger(&mut self, _linger: Linger) {}
 
+    /// Fetches from the leaders for some seconds, whatever the rack. A follower learns late of a commit.
+    fn read_from_leaders(&mut self) {}
+
     /// The log start offset and the last stable offset. Blocks.
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
 

@@ -94,6 +94,9 @@ impl<M: StateMachine> Standby<M> {
     pub(crate) fn set_promoting(&mut self, is_promoting: bool) {
         self.is_promoting = is_promoting;
         self.reader.set_linger(LINGER);
+        if is_promoting {
+            self.reader.read_from_leaders();
+        }
         self.status.update(|status| status.role = self.published_role());
     }
 

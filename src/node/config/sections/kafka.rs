@@ -22,6 +22,11 @@ section! {
         pub consumer: Properties = Properties::default(),
         /// Properties for producers only. They override `properties`.
         pub producer: Properties = Properties::default(),
+        /// Fetch from the replicas in this node's zone, to save traffic between zones. The brokers need `broker.rack` and
+        /// `replica.selector.class`.
+        pub read_from_zone: bool = false,
+        /// The `broker.rack` of each zone whose rack has another name, for `read_from_zone`.
+        pub racks: BTreeMap<String, String> = BTreeMap::new(),
         /// The consumer group that shows the input offsets to lag monitoring tools. Offsets of another application
         /// stay as they are, from format level 10 on. Default: `cluster.name`.
         pub group_id: String = String::new(),

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::leader_epochs::LeaderEpochs;
 use super::request::Records;
 use super::session::{Input, Session};
-use super::subscription::{AssignmentId, Delivery, Fetched, Inbox, Subscription};
+use super::subscription::{AssignmentId, Delivery, Fetched, Inbox, LEADER_ONLY, Subscription};
 use crate::error::LogError;
 use crate::log::{Event, FetchStatus, Linger, OffsetSpec, Reader, Sink};
 use crate::wire::groups::{GroupOffset, GroupOffsets};
@@ -87,6 +87,7 @@ impl SessionReader {
             ],
             partition_bytes_max: limits.partition_bytes,
             linger: Mutex::default(),
+            leaders_only_until: Mutex::default(),
         });
         Self {
             session,
@@ -283,6 +284,13 @@ impl Reader for SessionReader {
     fn set_linger(&mut self, linger: Linger) {
         let before = std::mem::replace(&mut *self.inbox.linger.lock(), linger);
         if before > linger {
+            self.session.send(Input::Wake);
+        }
+    }
+
+    fn read_from_leaders(&mut self) {
+        if !self.session.options.rack.is_empty() {
+            *self.inbox.leaders_only_until.lock() = Some(Instant::now() + LEADER_ONLY);
             self.session.send(Input::Wake);
         }
     }

@@ -62,7 +62,7 @@ type Topics = BTreeSet<Arc<str>>;
 pub(super) enum Input {
     Assign(AssignmentId, Box<Subscription>),
     Unassign(AssignmentId),
-    /// A reader has room again, or its linger has changed.
+    /// A reader has room again, or its linger or its choice of brokers has changed.
     Wake,
     Response((String, Lane), u64, FetchResult),
     Connected((String, Lane), Result<(), RequestError>),

@@ -19,8 +19,8 @@ use crate::wire::batch_reader::Batches;
 use crate::wire::brokers::Brokers;
 use crate::wire::metadata::TopicMetadata;
 
-/// How long to fetch from the leader after fetching from a follower has failed.
-const LEADER_ONLY: Duration = Duration::from_secs(10);
+/// How long to fetch from the leader after fetching from a follower has failed, or when the reader asks for it.
+pub(super) const LEADER_ONLY: Duration = Duration::from_secs(10);
 /// After this time the leader chooses the follower again, because a follower that falls behind does not say so. The leader's
 /// response also reports the true end of the log.
 const FOLLOWER_AGE_MAX: Duration = Duration::from_secs(3);
@@ -53,6 +53,7 @@ pub(super) struct Inbox {
     pub(super) queued_bytes: [(Arc<AtomicUsize>, usize); 2],
     pub(super) partition_bytes_max: i32,
     pub(super) linger: Mutex<Linger>,
+    pub(super) leaders_only_until: Mutex<Option<Instant>>,
 }
 
 impl Inbox {
@@ -154,7 +155,7 @@ impl Subscription {
     }
 
     pub(super) fn may_use_follower(&self, now: Instant) -> bool {
-        self.leader_only_until.is_none_or(|until| until <= now)
+        [self.leader_only_until, *self.inbox.leaders_only_until.lock()].into_iter().flatten().all(|until| until <= now)
     }
 
     /// The end of the last pause, if that pause applies to the broker at `address`.
@@ -196,6 +197,7 @@ impl Subscription {
         if let Some((follower, named_by, named_at)) = &self.follower
             && named_by == leader
             && named_at.elapsed() < FOLLOWER_AGE_MAX
+            && self.may_use_follower(Instant::now())
         {
             return Some(follower.as_str());
         }
@@ -338,6 +340,7 @@ mod tests {
             queued_bytes: Default::default(),
             partition_bytes_max: 1,
             linger: Mutex::default(),
+            leaders_only_until: Mutex::default(),
         };
         let mut subscription = Subscription::new(1, Arc::new(inbox), Uuid::nil(), 0, (10, None));
         for &stable in responses {

@@ -68,6 +68,10 @@ impl Reader for Renumbered {
         self.reader.set_linger(linger);
     }
 
+    fn read_from_leaders(&mut self) {
+        self.reader.read_from_leaders();
+    }
+
     fn bounds(&mut self, _: PartitionId) -> Result<(Offset, Offset), LogError> {
         self.reader.bounds(self.theirs)
     }

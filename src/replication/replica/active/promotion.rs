@@ -122,6 +122,7 @@ impl<M: StateMachine> Tenure<M> {
         let begin = Instant::now();
         let applied_before = standby.newest().next();
         standby.set_promoting(true);
+        input.read_from_leaders();
         if let Some(predecessor) = predecessor {
             stats.phases.last_commit = millis(predecessor.last_commit);
             // Its last commit is on the way.
