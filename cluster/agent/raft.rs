@@ -189,6 +189,7 @@ impl Group {
             committed_index,
             led_index: if is_leader && has_committed { committed_index } else { None },
             voters: membership.voter_ids().map(NodeId).collect(),
+            joint_goal: membership.get_joint_config().get(1).map(|goal| goal.iter().copied().map(NodeId).collect()),
             members: membership.nodes().map(|(id, _)| NodeId(*id)).collect(),
             quorum_age_ms: if is_leader && membership.voter_ids().eq([self.me.0]) {
                 // A single voter is its own quorum, and openraft records no acknowledgement time for it.
@@ -267,6 +268,12 @@ impl Group {
             ChangeMembers::AddVoterIds(BTreeSet::from([new.0])),
         ]);
         self.raft.change_membership(change, false).await.map(drop).map_err(|e| e.to_string())
+    }
+
+    /// Changes the voters in one joint change. Former voters stay as learners.
+    pub(crate) async fn set_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), String> {
+        let change = ChangeMembers::ReplaceAllVoters(voters.into_iter().map(|id| id.0).collect());
+        self.raft.change_membership(change, true).await.map(drop).map_err(|e| e.to_string())
     }
 
     /// Promotes learners to voters in one joint-consensus change.

@@ -90,7 +90,7 @@ impl Capacity {
 /// The replicas that fit on no node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shortfall {
-    /// Empty if the replicas are missing now. Otherwise they would be missing if these nodes failed, which share a machine.
+    /// Empty if the replicas are missing now. Otherwise they would be missing if these nodes failed, which share a machine or a zone.
     pub without: Vec<NodeId>,
     pub partitions: Vec<PartitionId>,
     /// The size of one replica of each of those partitions, added up.

@@ -27,15 +27,17 @@ mod stall;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod voters;
 mod withhold;
 
 use candidates::{Choice, choose};
 pub use inaction::Inaction;
 use loads::Loads;
 pub use membership::{MembershipChange, next_change};
-pub use placement::shortfall;
+pub use placement::{shortfall, zone_shortfalls};
 pub use preflight::preflight;
 pub use survey::{LastReport, NodeSurvey, Survey};
+pub use voters::{PLACES_MIN, VOTES_MOVE_LEVEL, VoteSurvey, better_voters};
 pub use withhold::failover_backoff;
 
 /// The maximum number of commands in a plan. The rest go into the next plan.

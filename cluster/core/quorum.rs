@@ -68,17 +68,25 @@ pub fn judge_voters<'a>(
     nodes: impl Iterator<Item = &'a NodeView>,
 ) -> Vec<(&'a NodeView, Option<&'static str>)> {
     let voters: Vec<_> = nodes.filter(|node| node.voter && node.state == Liveness::Live).collect();
-    let working = voters.iter().copied().filter(|node| own_obstacle(view, node).is_none()).collect();
-    let linked = without_bad_links(working, |one, other| are_cut_off(one, other) || are_too_distant(one, other));
+    let counting = counting_voters(view, &voters);
     let mut judged = Vec::new();
     for node in voters {
         let mut obstacle = own_obstacle(view, node);
-        if obstacle.is_none() && linked.iter().all(|voter| voter.node_id != node.node_id) {
+        if obstacle.is_none() && !counting.contains(&node.node_id) {
             obstacle = Some("has a bad link to another voter");
         }
         judged.push((node, obstacle));
     }
     judged
+}
+
+/// The nodes that would count towards a quorum, if these were the voters.
+#[must_use]
+pub fn counting_voters(view: &View, voters: &[&NodeView]) -> Vec<NodeId> {
+    let works = |node: &&NodeView| node.state == Liveness::Live && own_obstacle(view, node).is_none();
+    let working = voters.iter().copied().filter(works).collect();
+    let linked = without_bad_links(working, |one, other| are_cut_off(one, other) || are_too_distant(one, other));
+    linked.iter().map(|node| node.node_id).collect()
 }
 
 /// Why a live voter does not count, whatever its links are like.

@@ -35,6 +35,8 @@ pub struct RaftStatus {
     /// terms.
     pub led_index: Option<u64>,
     pub voters: BTreeSet<NodeId>,
+    /// The new voters of a joint change that has not ended, as after the death of its leader. `voters` has the old and the new ones.
+    pub joint_goal: Option<BTreeSet<NodeId>>,
     pub members: BTreeSet<NodeId>,
     /// Leader only: time since a quorum last acknowledged it.
     pub quorum_age_ms: Option<u64>,

@@ -71,7 +71,7 @@ pub struct Node {
     #[serde(default)]
     pub format_level: u32,
     /// The previous holder of this slot, until it has left the Raft group.
-    pub(crate) replaces: Option<NodeId>,
+    pub replaces: Option<NodeId>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

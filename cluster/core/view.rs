@@ -54,6 +54,8 @@ pub struct View {
     pub kept_actives: BTreeMap<PartitionId, &'static str>,
     /// The replicas that do not fit, or would not after a failure, according to the Raft leader.
     pub shortfall: Option<Shortfall>,
+    /// The replicas that would not fit after the loss of a zone, according to the Raft leader.
+    pub zone_shortfalls: BTreeMap<String, Shortfall>,
     /// The cluster-wide pause of automatic changes, if any.
     pub pause: Option<Pause>,
     /// Running operations, oldest first.
@@ -206,6 +208,11 @@ pub struct NodeView {
 }
 
 impl NodeView {
+    #[must_use]
+    pub fn machine(&self) -> Option<&str> {
+        self.report.as_ref()?.machine.as_deref()
+    }
+
     /// Whether the node's probes show that it could not work as the active of this partition.
     #[must_use]
     pub fn has_broken_path(&self, partition: PartitionId) -> bool {

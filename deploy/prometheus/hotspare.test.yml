@@ -93,6 +93,26 @@ tests:
       - {series: 'hotspare_failure_tolerance{cluster="a",slot="s1"}', values: '1+0x60'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareRedundancyReduced",alertstate="firing"}', eval_time: 360s}
+  - name: 'HotspareZoneCritical fires when it lasts, and not else'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_critical_zones{cluster="a",slot="s1"}', values: '1+0x100'}
+      - {series: 'hotspare_zones{cluster="a",slot="s1"}', values: '3+0x100'}
+      - {series: 'hotspare_failure_tolerance{cluster="a",slot="s1"}', values: '1+0x100'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareZoneCritical",alertstate="firing"}', eval_time: 910s, exp_samples: [{labels: 'ALERTS{alertname="HotspareZoneCritical",alertstate="firing",cluster="a",severity="warning"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareZoneCritical",alertstate="firing"}', eval_time: 890s}
+  - name: 'HotspareZoneCritical does not fire with two zones, nor beside HotspareRedundancyReduced'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_critical_zones{cluster="a",slot="s1"}', values: '1+0x100'}
+      - {series: 'hotspare_zones{cluster="a",slot="s1"}', values: '2+0x100'}
+      - {series: 'hotspare_failure_tolerance{cluster="a",slot="s1"}', values: '1+0x100'}
+      - {series: 'hotspare_critical_zones{cluster="b",slot="s1"}', values: '1+0x100'}
+      - {series: 'hotspare_zones{cluster="b",slot="s1"}', values: '3+0x100'}
+      - {series: 'hotspare_failure_tolerance{cluster="b",slot="s1"}', values: '0+0x100'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareZoneCritical",alertstate="firing"}', eval_time: 960s}
   - name: 'HotspareUnplannedFailover fires at the first event, resolves after its window, and is not fooled by series that end'
     interval: 10s
     input_series:

@@ -34,7 +34,7 @@ impl BrokerAddress {
 
 #[derive(Debug)]
 pub struct Brokers {
-    /// Broker `i` has id `i + 1`. A client of any broker reaches the whole cluster.
+    /// Broker `i` has id `i + 1`, and the rack `rack-ID`. A client of any broker reaches the whole cluster.
     pub all: Vec<Broker>,
     _addresses: Vec<BrokerAddress>,
 }
@@ -81,14 +81,18 @@ impl Brokers {
             ("share.coordinator.state.topic.min.isr", min_isr),
             ("default.replication.factor", &replicas),
             ("min.insync.replicas", min_isr),
+            ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
             // Remove a killed broker from the in-sync replicas quickly.
             ("replica.lag.time.max.ms", "2000"),
         ];
-        let properties = &[&properties, further].concat();
+        let properties = &[&properties, further].concat()[..];
         let all = std::thread::scope(|scope| {
             let start = |(id, address)| {
                 let options = options(id, address);
-                scope.spawn(move || Broker::start_at(options, properties, &[]))
+                let rack = format!("rack-{id}");
+                scope.spawn(move || {
+                    Broker::start_at(options, &[properties, &[("broker.rack", &*rack)][..]].concat(), &[])
+                })
             };
             let starting: Vec<_> = (1..).zip(&addresses).map(start).collect();
             starting.into_iter().map(|started| started.join().expect("a broker")).collect()

@@ -32,7 +32,8 @@ pub const OF_OPERATIONS: [&str; 11] = [
     "after_settings_commit",
 ];
 
-/// The steps `form`, `retire` and `forget` need other nodes than these three voters. `tests/with-kafka/membership.rs` has them.
+/// The steps `form`, `retire` and `forget` need other nodes than these three voters. `tests/with-kafka/membership.rs` has them, and
+/// `world/zones.rs` interrupts `set_voters`.
 const OTHERS: [&str; 24] = [
     "active_turn",
     "after_decode",

@@ -12,6 +12,7 @@ use crate::absences::Absence;
 use crate::heartbeats::Heartbeats;
 use crate::kafka::BEGIN_MS;
 use crate::operators::TOKEN;
+use crate::world::zones::Site;
 use crate::world::{NAMES, Shape, Trial};
 use hotspare_fleet::messy::Messy;
 
@@ -240,6 +241,9 @@ pub fn config(shape: Shape, slot: &str, folder: &Path, settings: &str, seed: u64
         sets.push(format!("state.on_disk={}", slot == "b"));
         sets.extend(short_timers(shape, seed));
     }
+    if shape.trial == Trial::ZoneLoss {
+        sets.extend(Site::of_seed(seed).settings(host));
+    }
     hotspare_config::load(Some(&file), std::iter::empty(), &sets)
         .unwrap_or_else(|errors| panic!("{errors}\n{settings}"))
 }
@@ -261,7 +265,7 @@ fn short_timers(shape: Shape, seed: u64) -> Vec<String> {
     // One timer fires at a time, so readings overtake the others.
     sets.extend((seed % 7 < 2 && shape.trial == Trial::Storm).then(|| "active.commit_entries_max=7".to_owned()));
     sets.extend((seed % 5 == 4).then(|| "failover.suspect_after=\"800ms\"".to_owned()));
-    if matches!(shape.trial, Trial::GrayFailure | Trial::Routine | Trial::NoFailover) {
+    if shape.trial.has_default_timeouts() {
         sets.retain(|set| !set.starts_with("failover."));
         sets.push("planner.rebalance_after=\"8s\"".to_owned());
     }

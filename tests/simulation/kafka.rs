@@ -20,7 +20,7 @@ use hotspare_os::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
 
 use crate::request_faults::RequestFault;
-use crate::world::{Shape, Trial};
+use crate::world::Shape;
 
 /// 2026-01-01, where the simulated clocks begin.
 pub const BEGIN_MS: i64 = 1_767_225_600_000;
@@ -212,10 +212,7 @@ impl NodeLog {
         shape: Shape,
     ) -> Self {
         let mut options = options(owner, config);
-        if matches!(
-            shape.trial,
-            Trial::GrayFailure | Trial::Absence | Trial::Routine | Trial::Sweep | Trial::NoFailover
-        ) {
+        if shape.trial.has_default_timeouts() {
             options.transaction_timeout = config.kafka_options().transaction_timeout;
             options.operation_timeout = config.kafka_options().operation_timeout;
         }

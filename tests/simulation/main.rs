@@ -35,6 +35,7 @@ use hotspare_os::simulation::seeds::{self, Arguments};
 use mistakes::Mistake;
 use request_faults::RequestFault;
 use world::no_failover::NoFailover;
+use world::zones::Site;
 use world::{Shape, World};
 
 /// Each injected bug must be detected within this many seeds.
@@ -59,6 +60,7 @@ fn main() -> ExitCode {
         Some("requests") => (Shape { trial: world::Trial::Sweep, ..Shape::EVEN }, None),
         Some("absence") => (Absence::of_seed(arguments.seed.unwrap_or(0)).shape, None),
         Some("no-failover") => (NoFailover::of_seed(arguments.seed.unwrap_or(0)).shape(), None),
+        Some("zones") => (Site::of_seed(arguments.seed.unwrap_or(0)).shape(), None),
         Some("restore") => (Shape { trial: world::Trial::Restore, ..Shape::USUAL }, None),
         Some("medium") => (Shape::MEDIUM, None),
         Some("large") => (Shape::LARGE, None),
@@ -69,7 +71,7 @@ fn main() -> ExitCode {
                 let known = Scenario::value_variants().iter().filter_map(Scenario::to_possible_value);
                 let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
                 seeds::say(&format!(
-                    "there is no scenario {name}; there are: absence, availability, medium, large, failpoints, no-failover, pacing, requests, restore, routine, {}",
+                    "there is no scenario {name}; there are: absence, availability, medium, large, failpoints, no-failover, pacing, requests, restore, routine, zones, {}",
                     known.join(", ")
                 ));
                 return ExitCode::FAILURE;

@@ -39,7 +39,7 @@ impl Producers {
     pub fn new(input: Input, oracle: Option<Oracle>, inputs: Inputs, shape: Shape) -> Self {
         let interval = match shape.trial {
             Trial::Absence => LONG_FEED_EVERY,
-            Trial::Sweep | Trial::NoFailover => 5 * FEED_EVERY,
+            Trial::Sweep | Trial::NoFailover | Trial::ZoneLoss => 5 * FEED_EVERY,
             _ => FEED_EVERY,
         };
         Self {

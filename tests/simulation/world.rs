@@ -7,6 +7,7 @@ mod placement;
 mod restore;
 mod routine;
 mod sweep;
+pub mod zones;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -79,15 +80,23 @@ pub enum Trial {
     Absence,
     /// A long fault that no failover ends, with the default timeouts.
     NoFailover,
+    /// A zone is lost with its nodes and its broker, with the default timeouts.
+    ZoneLoss,
     /// The device table changes, and then the state returns to a backup.
     Restore,
+}
+
+impl Trial {
+    pub fn has_default_timeouts(self) -> bool {
+        !matches!(self, Self::Storm | Self::LostNode | Self::Restore)
+    }
 }
 
 /// How large the cluster is, and what happens to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shape {
     pub nodes: usize,
-    /// The number of Raft voters. They are the first nodes.
+    /// The number of Raft voters. The first nodes begin as such.
     pub voters: usize,
     pub partitions: u32,
     pub trial: Trial,
@@ -176,14 +185,10 @@ impl World {
         let settings = inputs.toml(&settings);
         // If replicas hold the only copies of the state, two faults must not destroy all of them.
         let needs_two = shape.nodes > shape.voters || scenario.is_some_and(Scenario::destroys_records);
-        let choices = if matches!(shape.trial, Trial::GrayFailure | Trial::Routine | Trial::Sweep | Trial::NoFailover) {
-            [1, 1, 2]
-        } else {
-            [1, 2, 2]
-        };
+        let choices = if shape.trial.has_default_timeouts() { [1, 1, 2] } else { [1, 2, 2] };
         let standbys = match shape.trial {
             Trial::Absence => Absence::of_seed(seed).standbys,
-            _ if needs_two => 2,
+            _ if needs_two && shape.trial != Trial::ZoneLoss => 2,
             _ => Dice::new(seed, 10).pick(&choices),
         };
         tracing::info!(settings, standbys, ?inputs);
@@ -246,6 +251,7 @@ impl World {
             Trial::LostNode => self.lose_a_node(),
             Trial::Absence => self.check_absence(),
             Trial::NoFailover => self.check_no_failover(),
+            Trial::ZoneLoss => self.check_zone_loss(),
             Trial::Restore => return self.check_restore(),
         }
         self.calm(self.simulation.now() + BACK_WITHIN);

@@ -85,6 +85,10 @@ fn supervise(cluster: &mut TestCluster<'_>) {
 
 /// Starts a cluster with the default `emit`, and waits until it has open windows and is fit for a drill.
 fn start_cluster(overrides: &str) -> TestCluster<'static> {
+    start_nodes(3, overrides)
+}
+
+fn start_nodes(count: usize, overrides: &str) -> TestCluster<'static> {
     let folder = tempfile::tempdir().expect("a folder").keep();
     std::fs::write(folder.join("tokens"), format!("alice operate {TOKEN}\n")).expect("a file");
     // The objectives are generous, so that a busy machine cannot fail the test.
@@ -93,7 +97,7 @@ fn start_cluster(overrides: &str) -> TestCluster<'static> {
          objective_silent = \"60s\"",
         folder.join("tokens")
     );
-    let mut cluster = TestCluster::of(Broker::shared(), 3, 2).config(MESSY).config(&settings).config(overrides);
+    let mut cluster = TestCluster::of(Broker::shared(), count, 2).config(MESSY).config(&settings).config(overrides);
     if overrides.contains("calendar") {
         cluster = cluster.without("window", "size");
     }
@@ -228,6 +232,26 @@ fn a_drill_keeps_a_node_away_and_judges_the_time_until_the_standbys_are_back() {
     let sample = &report(&out)["scenarios"][0]["samples"][0];
     let [outage, protected, judged] = ["outage_ms", "protected_ms", "time_ms"].map(|it| sample[it].as_f64().expect(it));
     assert!(outage <= protected && protected <= judged, "{sample}");
+}
+
+#[test]
+fn a_drill_fails_all_nodes_of_a_zone_together() {
+    let zones: Vec<_> = "aabbcc".chars().enumerate().map(|(at, zone)| format!("hotspare-{at} = '{zone}'")).collect();
+    let mut cluster = start_nodes(6, &format!("planner.rebalance_after = '1s'\n[node.zones]\n{}", zones.join("\n")));
+    cluster.wait_until("a zone may be stopped", WITHIN, |cluster| {
+        let server = format!("http://{}", cluster.nodes[0].http);
+        let arguments = ["can-stop", "--zone", "a", "--server", &server];
+        let output = Command::new(env!("CARGO_BIN_EXE_hotspare")).args(arguments).output().expect("the command runs");
+        (output.stdout == b"yes: hotspare-0, hotspare-1 may stop now\n").then_some(())
+    });
+    let out = cluster.dir().join("drill");
+    let arguments = ["kill-zone", "freeze-zone", "--out", &out.display().to_string()];
+    let (code, printed) = Drill::start(&cluster, &arguments).end(&mut cluster);
+    assert!(code == 0 && printed.matches("was the slowest, protected again after").count() >= 2, "{code} {printed}");
+    for scenario in report(&out)["scenarios"].as_array().expect("scenarios") {
+        let sample = &scenario["samples"][0];
+        assert_eq!(sample["slot"].as_str().expect("the nodes").split(", ").count(), 2, "{sample}");
+    }
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod records;
 mod replaced;
 mod start;
 mod traffic;
+mod zones;
 
 use std::time::{Duration, Instant};
 

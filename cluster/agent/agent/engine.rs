@@ -240,6 +240,9 @@ impl Engine {
     fn on_heartbeat(&mut self, slot: &Slot, incarnation: u64, heartbeat: Heartbeat, at: Moment, cx: &Context<'_>) {
         self.known.last_heard.insert(heartbeat.node_id, at);
         self.dial(&heartbeat.address, cx);
+        if let Some(address) = &heartbeat.leader_address {
+            self.dial(address, cx);
+        }
         self.check_log_regression(slot, incarnation, &heartbeat, cx);
         self.leader.on_report(&heartbeat.report, cx);
         // Ignore late heartbeats from a process that has been replaced.

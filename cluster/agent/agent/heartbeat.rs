@@ -57,7 +57,14 @@ pub(crate) fn heartbeat(known: &Snapshot, cx: &Context<'_>) -> Heartbeat {
         pending_incidents: known.pending_incidents.newest_of_each_kind(),
         counted: cx.raft.is_leader.then(|| known.findings.counted.clone()),
         shortfall: known.findings.shortfall.clone(),
+        zone_shortfalls: known.findings.zone_shortfalls.clone(),
+        leader_address: leader_address(known, cx),
     }
+}
+
+fn leader_address(known: &Snapshot, cx: &Context<'_>) -> Option<String> {
+    known.live_peers().find(|(_, peer)| !peer.initialized)?;
+    Some(cx.state.nodes.get(&cx.raft.leader?)?.address.clone())
 }
 
 fn add_disk(cx: &Context<'_>, report: &mut NodeReport) {

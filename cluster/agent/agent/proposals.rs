@@ -97,6 +97,7 @@ async fn apply_change(node: &Node, change: MembershipChange) -> Result<(), Strin
     match change {
         MembershipChange::Learn(id, member) => group.add_learner(id, member).await,
         MembershipChange::Swap { old, new } => group.swap_voter(old, new).await,
+        MembershipChange::SetVoters(voters) => group.set_voters(voters).await,
         MembershipChange::Promote(learners) => group.promote(learners).await,
         MembershipChange::Retire(id) => group.retire_voter(id).await,
         MembershipChange::Forget(id) => group.remove_learner(id).await,

@@ -109,6 +109,7 @@ pub(crate) struct Findings {
     /// See [`Heartbeat::counted`].
     pub(crate) counted: BTreeSet<u64>,
     pub(crate) shortfall: Option<Shortfall>,
+    pub(crate) zone_shortfalls: BTreeMap<String, Shortfall>,
 }
 
 /// Cheap to clone: whatever is large is shared.

@@ -26,7 +26,7 @@ pub(crate) fn view(node: &Node) -> View {
     view
 }
 
-fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
+pub(super) fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
     let Context { now, raft: status, state, .. } = cx;
     let identity = cx.identity.clone();
     let findings = Findings::clone(&known.findings);
@@ -94,6 +94,7 @@ fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
         withheld: withheld.collect(),
         kept_actives: findings.kept_actives,
         shortfall: leader.and_then(|leader| leader.shortfall.clone()),
+        zone_shortfalls: leader.map(|leader| leader.zone_shortfalls.clone()).unwrap_or_default(),
         pause: state.paused(None, cx.wall).cloned(),
         operations: state.operations.running().map(|operation| state.with_progress(operation)).collect(),
         replaced_settings: state.operations.replaced_settings().map(str::to_owned).collect(),

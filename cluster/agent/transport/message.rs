@@ -82,6 +82,11 @@ pub(crate) struct Heartbeat {
     /// Only a leader that supports format level 8 sends this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shortfall: Option<Shortfall>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) zone_shortfalls: BTreeMap<String, Shortfall>,
+    /// Where the Raft leader is, while a peer has yet to join. The seeds of that peer may not include the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) leader_address: Option<String>,
 }
 
 /// How a node's previous process ended, and when the current one started, by the node's wall clock.

@@ -13,6 +13,8 @@ pub enum MembershipChange {
     Learn(NodeId, Member),
     /// Replaces a voter with a learner in one joint change.
     Swap { old: NodeId, new: NodeId },
+    /// Makes these members the voters. Former voters stay as learners.
+    SetVoters(BTreeSet<NodeId>),
     /// Learners become voters.
     Promote(BTreeSet<NodeId>),
     /// Removes a voter without a replacement.
@@ -21,16 +23,23 @@ pub enum MembershipChange {
     Forget(NodeId),
     /// Permanently retires the id of a node that has left the Raft group.
     Tombstone(NodeId),
-    /// Transfers leadership, because the leader itself is being removed.
+    /// Transfers leadership, because the leader itself is to lose its vote.
     GiveWay,
 }
 
 impl MembershipChange {
+    /// The next step towards these voters.
+    #[must_use]
+    pub fn towards(voters: BTreeSet<NodeId>, me: NodeId) -> Self {
+        if voters.contains(&me) { Self::SetVoters(voters) } else { Self::GiveWay }
+    }
+
     /// The name used in the failpoints before and after this membership change.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Learn(..) => "learn",
             Self::Swap { .. } => "swap",
+            Self::SetVoters(_) => "set_voters",
             Self::Promote(_) => "promote",
             Self::Retire(_) => "retire",
             Self::Forget(_) => "forget",
@@ -73,6 +82,9 @@ pub fn next_change(
         if step.is_some() {
             return step;
         }
+    }
+    if let Some(voters) = &status.joint_goal {
+        return Some(MembershipChange::towards(voters.clone(), me));
     }
     // Keep the number of voters odd: an even number tolerates no additional failure.
     let voters = status.voters.len();

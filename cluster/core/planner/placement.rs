@@ -3,6 +3,8 @@
 //! The planner remembers nothing between its rounds. It comes to rest because one cost ([`layout::Cost`]) decides which standby
 //! is added, moved and dropped.
 
+use std::collections::BTreeMap;
+
 use hotspare_types::{NodeId, PartitionId};
 
 pub(super) use self::faults::faulty_standbys;
@@ -84,6 +86,22 @@ pub fn shortfall(survey: &Survey<'_>, state: &State, tuning: &Tuning) -> Option<
         let machines = inventory.machines().into_iter();
         machines.filter_map(|nodes| shortfall_without(&inventory, nodes)).max_by_key(|shortfall| shortfall.bytes)
     })
+}
+
+/// The replicas that would not fit after the loss of each zone.
+pub fn zone_shortfalls(survey: &Survey<'_>, state: &State, tuning: &Tuning) -> BTreeMap<String, Shortfall> {
+    let inventory = Inventory::new(survey, state, tuning);
+    if inventory.fits_on_every_node() {
+        return BTreeMap::new();
+    }
+    let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
+    for (node, host) in inventory.hosts.iter().filter(|(_, host)| !host.zone.is_empty()) {
+        zones.entry(host.zone).or_default().push(*node);
+    }
+    zones
+        .into_iter()
+        .filter_map(|(zone, nodes)| Some((zone.to_owned(), shortfall_without(&inventory, nodes)?)))
+        .collect()
 }
 
 fn shortfall_without(inventory: &Inventory<'_>, without: Vec<NodeId>) -> Option<Shortfall> {

@@ -71,6 +71,7 @@ problems! {
     MemoryLow: Degraded, "hotsparememorylow";
     ReplicaDoesNotFit: Degraded, "hotsparememorylow";
     MachineShared: Degraded, "hotspareredundancyreduced";
+    ZoneCritical: Degraded, "hotsparezonecritical";
     ChangelogDamaged: Degraded, "the-changelog-lost-records-or-was-deleted";
     ChangelogLost: Degraded, "the-changelog-is-lost-and-no-active-is-left";
     ChangelogForeign: Degraded, "replaced-topics-clusters-and-folders";

@@ -76,6 +76,9 @@ pub struct StatusDoc {
     /// The same for single nodes, whichever machines they share.
     #[serde(default)]
     pub node_tolerance: Option<u32>,
+    /// Whether the loss of a zone is survived. Absent if no node has a zone, or while `tolerance` is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zones: Option<ZonesDoc>,
     /// The predicted duration of a failover or switchover now; null if unknown.
     #[serde(default)]
     pub predicted_ms: Option<PredictedDoc>,
@@ -169,6 +172,22 @@ pub struct StatusDoc {
     pub raft_fsync_us_max: u64,
     /// Details of the responding node's replicas.
     pub local: Vec<LocalReplica>,
+}
+
+/// The zones of the nodes. Kafka's own replicas are not judged.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ZonesDoc {
+    /// The number of zones, apart from those with only `nofailover` nodes.
+    pub count: usize,
+    /// The zones whose loss would take the quorum, all copies of a partition, or the memory for a standby.
+    pub critical: Vec<ZoneRisk>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ZoneRisk {
+    pub zone: String,
+    /// The reason and the repair, for people.
+    pub text: String,
 }
 
 /// Partitions that process nothing now.

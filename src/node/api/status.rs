@@ -8,6 +8,7 @@ pub mod prediction;
 mod readings;
 mod redundancy;
 mod verdict;
+mod zones;
 
 #[cfg(test)]
 mod tests;
@@ -73,6 +74,7 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         notes: Vec::new(),
         tolerance: redundancy::tolerance(view, &partitions, redundancy::by_machine),
         node_tolerance: redundancy::tolerance(view, &partitions, redundancy::by_node),
+        zones: zones::judge(view, &partitions),
         predicted_ms: prediction::predict(view, &partitions, &snapshot.settings)
             .filter(|_| has_quorum(view) && !is_kafka_down(view)),
         no_failover: causes::no_failover(view),

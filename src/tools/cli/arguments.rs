@@ -99,8 +99,11 @@ pub(crate) enum Command {
     /// Check whether nodes can be stopped safely. If not, prints the reason and exits with 3.
     CanStop {
         /// Names of the nodes.
-        #[arg(required = true)]
+        #[arg(required_unless_present = "zone")]
         slots: Vec<String>,
+        /// All nodes of this zone.
+        #[arg(long)]
+        zone: Option<String>,
         #[command(flatten)]
         client: ClientArgs,
     },

@@ -117,7 +117,7 @@ fn run(arguments: Arguments, mut parser: clap::Command, out: &mut dyn Write, err
         Command::Upgrade { command } => upgrade::run(&command, out, err),
         Command::Operate(command) => operate::run(&command, out, err),
         Command::Join { request, client } => operate::join(request, &client, out, err),
-        Command::CanStop { slots, client } => operate::can_stop(&slots, &client, out),
+        Command::CanStop { slots, zone, client } => operate::can_stop(slots, zone.as_deref(), &client, out),
         Command::AdoptPartitions { config, common } => {
             topics::adopt(&config.load()?, &common.for_cluster(err)?, out, err)
         }

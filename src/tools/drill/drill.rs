@@ -16,6 +16,7 @@ mod results;
 mod run;
 mod scenario;
 mod settings;
+mod zone;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use hotspare_types::metrics::{Kind, Metric, catalogue};
 
-const WANTED: &str = "NoActive ClusterGone NodeDown NoPromotableStandby RedundancyReduced UnplannedFailover FalseFailover FailoverSlow \
+const WANTED: &str = "NoActive ClusterGone NodeDown NoPromotableStandby RedundancyReduced ZoneCritical UnplannedFailover FalseFailover FailoverSlow \
     FailoverFailed FailoverFlapping PredictedFailoverSlow StateDivergence InvariantViolated ReadingsUnaccounted \
     TwoActiveClaims StandbyLag InputLag ReadingsRefused InputSilent DevicesMissing KafkaUnreachable TopicSettingWrong NoQuorum RaftLeaderChanges \
     RaftFsyncSlow CheckpointOld StateMemory IdentityRejected ConfigMismatch PausedTooLong DrillOverdue DrillFailed \

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hotspare_cluster_core::compat;
 use hotspare_cluster_core::detector::Moment;
-use hotspare_cluster_core::planner::{NodeSurvey, Plan, Survey, next_change, plan, shortfall};
+use hotspare_cluster_core::planner::{NodeSurvey, Plan, Survey, plan, shortfall, zone_shortfalls};
 use hotspare_cluster_core::report::NodeReport;
 use hotspare_cluster_core::state::{Command, NewNode, Partition, Stage, State};
 use hotspare_cluster_core::view::Liveness;
@@ -18,17 +18,15 @@ use crate::agent::heartbeat::heartbeat;
 use crate::agent::messages::Action;
 use crate::agent::snapshot::{Context, Findings, OrderTiming, Snapshot};
 
+mod membership;
 mod operations;
 mod schedule;
 mod survey;
 
 /// A leader reports a missing quorum only after this delay.
 const NO_QUORUM_AFTER: Duration = Duration::from_millis(500);
-/// A learner may become a voter if it lags by at most this many log entries.
-const CAUGHT_UP_ENTRIES: u64 = 100;
-/// The forecast of memory places the replicas once for each machine, so it does not run in every round.
+/// The forecast of memory places the replicas once for each machine and zone, so it does not run in every round.
 const FORECAST_INTERVAL: Duration = Duration::from_secs(1);
-const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// In-memory state that is used only while this node is the Raft leader.
 #[derive(Default)]
@@ -40,6 +38,7 @@ pub(super) struct Leader {
     proposing: Option<Vec<PartitionId>>,
     is_changing_members: bool,
     members_at: Moment,
+    votes_at: Moment,
     forecast_at: Moment,
     schedule: Schedule,
     /// The partitions whose promotion was unfinished in the last round.
@@ -155,11 +154,14 @@ impl Leader {
             (plan, counted, situation)
         });
         self.schedule.on_round(situation, cx.state.partitions.len(), cx.now);
-        let shortfall = if plan.commands.is_empty() && cx.now >= self.forecast_at {
+        let (shortfall, zone_shortfalls) = if plan.commands.is_empty() && cx.now >= self.forecast_at {
             self.forecast_at = cx.now + FORECAST_INTERVAL;
-            self.with_survey(known, cx, |survey| shortfall(survey, cx.state, &cx.options.tuning))
+            let tuning = &cx.options.tuning;
+            self.with_survey(known, cx, |survey| {
+                (shortfall(survey, cx.state, tuning), zone_shortfalls(survey, cx.state, tuning))
+            })
         } else {
-            known.findings.shortfall.clone()
+            (known.findings.shortfall.clone(), known.findings.zone_shortfalls.clone())
         };
         let since = |partition| known.findings.withheld_since.get(&partition).copied().unwrap_or(cx.now);
         known.findings = Arc::new(Findings {
@@ -170,6 +172,7 @@ impl Leader {
             problems: plan.problems.clone(),
             counted,
             shortfall,
+            zone_shortfalls,
         });
         plan
     }
@@ -201,21 +204,6 @@ impl Leader {
             }
         }
         Some(Action::ProposePlan(plan.commands))
-    }
-
-    /// The next change that brings the Raft membership in line with the nodes in the replicated state, one at a time.
-    fn reconcile_membership(&mut self, known: &Snapshot, cx: &Context<'_>) -> Option<Action> {
-        if self.is_changing_members || cx.now < self.members_at + RECONCILE_INTERVAL {
-            return None;
-        }
-        self.members_at = cx.now;
-        let is_fit = |id| {
-            cx.state.nodes.get(&id).is_some_and(|node| known.is_live(&node.slot))
-                && cx.raft.missing_entries.get(&id).is_some_and(|count| *count <= CAUGHT_UP_ENTRIES)
-        };
-        let change = next_change(cx.state, &cx.raft, cx.me(), cx.options.tuning.voters, is_fit)?;
-        self.is_changing_members = true;
-        Some(Action::ChangeMembers(change))
     }
 }
 

@@ -23,6 +23,7 @@ fn changes(world: &mut World, voters: &[u64], members: &[u64], wanted: usize, un
                 status.members.remove(old);
                 status.voters.insert(*new);
             }
+            MembershipChange::SetVoters(voters) => status.voters.clone_from(voters),
             MembershipChange::Promote(new) => status.voters.extend(new.iter().copied()),
             MembershipChange::Retire(id) => {
                 status.voters.remove(id);
@@ -148,6 +149,18 @@ fn learners_become_voters_until_there_are_as_many_as_wanted_and_their_number_sta
     assert_eq!(changes(&mut world, &[1, 2, 3], all, 5, &[4]), [], "four survive no more deaths than three");
     assert_eq!(changes(&mut world, &[1, 2], all, 3, &[3]), [MembershipChange::Promote(ids(&[4]))]);
     assert_eq!(changes(&mut world, &[1, 2, 3], all, 3, &[]), []);
+}
+
+#[test]
+fn the_next_leader_ends_a_joint_change() {
+    let world = World::settled(4, 0, 1);
+    let all = ids(&[1, 2, 3, 4]);
+    let goal = ids(&[2, 3, 4]);
+    let status =
+        RaftStatus { voters: all.clone(), members: all, joint_goal: Some(goal.clone()), ..RaftStatus::default() };
+    let change = |me| next_change(&world.state, &status, NodeId(me), 3, |_| true);
+    assert_eq!(change(1), Some(MembershipChange::GiveWay));
+    assert_eq!(change(2), Some(MembershipChange::SetVoters(goal)));
 }
 
 #[test]

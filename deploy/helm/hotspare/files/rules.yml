@@ -140,6 +140,16 @@ groups:
         annotations:
           summary: One more failure would cost {{ $labels.cluster }} the quorum or a partition.
           runbook_url: http://localhost:7401/runbooks#hotspareredundancyreduced
+      - alert: HotspareZoneCritical
+        expr: |
+          max by (cluster) (hotspare_critical_zones) > 0
+            and max by (cluster) (hotspare_zones) >= 3
+            and max by (cluster) (hotspare_failure_tolerance) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.cluster }} runs in three zones, but would not survive the loss of each.'
+          runbook_url: http://localhost:7401/runbooks#hotsparezonecritical
       - alert: HotspareUnplannedFailover
         expr: |
           max by (cluster, reason) (increase(slot_kind_reason_result:hotspare_failovers:without_drills{kind="failover",reason!~"operator|shutdown"}[10m])) > 0

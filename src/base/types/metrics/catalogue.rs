@@ -154,6 +154,8 @@ catalogue! {
     INPUT_OUTAGES = "input_outages", Gauge, Leader, [], "Silent input topics that have input.max_outage, and so should never be silent.";
     UNDER_REPLICATED = "under_replicated_partitions", Gauge, Leader, [], "Partitions with fewer promotable standbys than configured.";
     FAILURE_TOLERANCE = "failure_tolerance", Gauge, Leader, [], "How many arbitrary machines can fail without losing the quorum or a partition. A node without node.machine counts as a machine.";
+    ZONES = "zones", Gauge, Leader, [], "Zones of the nodes, apart from those with only nofailover nodes. Absent if no node has one.";
+    CRITICAL_ZONES = "critical_zones", Gauge, Leader, [], "Zones whose loss would take the quorum, all copies of a partition, or the memory for a standby. Kafka's own replicas are not judged.";
 
     FAILOVER_PREDICTED = "failover_predicted_seconds", Gauge, Leader, ["scenario": ["killed", "silent", "switchover"]], "Predicted time to replace the active of the slowest partition; +Inf if a partition has no standby that could take over.";
     FAILOVER_PREDICTION_SAMPLES = "failover_prediction_samples", Gauge, Leader, [], "Failovers of this cluster that the prediction is based on; 0 while it uses built-in times.";

@@ -24,11 +24,7 @@ pub(super) fn by_node(node: &NodeView) -> Unit<'_> {
 
 /// A node that does not know its machine is taken to have one to itself.
 pub(super) fn by_machine(node: &NodeView) -> Unit<'_> {
-    machine(node).map_or(Unit::Node(node.node_id), Unit::Machine)
-}
-
-fn machine(node: &NodeView) -> Option<&str> {
-    node.report.as_ref()?.machine.as_deref()
+    node.machine().map_or(Unit::Node(node.node_id), Unit::Machine)
 }
 
 /// How many arbitrary units can fail while a quorum remains and every partition keeps an active or a promotable standby. `None`
@@ -43,7 +39,7 @@ pub(super) fn tolerance(view: &View, partitions: &[PartitionDoc], unit: fn(&Node
 }
 
 /// The nodes of a partition's working active and promotable standbys.
-fn copies<'a>(view: &'a View, partition: &PartitionDoc) -> impl Iterator<Item = &'a NodeView> {
+pub(super) fn copies<'a>(view: &'a View, partition: &PartitionDoc) -> impl Iterator<Item = &'a NodeView> {
     let active = partition.active.as_ref().and_then(|active| view.node(active.node_id));
     let is_working = |node: &&NodeView| {
         partition.state == PartitionState::Active
@@ -94,7 +90,7 @@ pub(super) fn notes(document: &StatusDoc, view: &View) -> Vec<Finding> {
     notes
 }
 
-fn describe(shortfall: &Shortfall) -> String {
+pub(super) fn describe(shortfall: &Shortfall) -> String {
     let partitions: Vec<_> = shortfall.partitions.iter().map(ToString::to_string).collect();
     format!(
         "the memory for a standby of partition {} ({} MiB in all). Repair: add a node, or raise the memory limit and any \
@@ -107,7 +103,7 @@ fn describe(shortfall: &Shortfall) -> String {
 fn shared_machines(view: &View) -> String {
     let mut slots: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in view.live_nodes() {
-        if let Some(machine) = machine(node) {
+        if let Some(machine) = node.machine() {
             slots.entry(machine).or_default().push(&node.slot.0);
         }
     }

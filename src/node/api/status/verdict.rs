@@ -13,7 +13,7 @@ use hotspare_cluster_core::report::ConfigState;
 use hotspare_cluster_core::view::{Liveness, PartitionView, View};
 use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport, Role, Wait, WaitingOn};
 
-use super::{Snapshot, causes, is_kafka_down, kafka, readings, redundancy};
+use super::{Snapshot, causes, is_kafka_down, kafka, readings, redundancy, zones};
 use crate::document::{Finding, HealthState, NodeDoc, PartitionDoc, PartitionState, PredictedDoc, StatusDoc};
 use crate::health::KAFKA_AGE_MAX;
 
@@ -68,6 +68,7 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     findings
         .extend(document.delivery.iter().flat_map(super::delivery::problems).map(|it| Finding::new(it.code, it.text)));
     findings.extend(document.devices.as_ref().and_then(super::devices::warning));
+    findings.extend(zones::findings(document));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.health));
     let mut seen = std::collections::BTreeSet::new();
     findings.retain(|finding| seen.insert(finding.text.clone()));
@@ -89,11 +90,13 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
         Some(count) => format!("; survives {count} failures"),
         None => String::new(),
     };
+    let survives_zones = document.zones.as_ref().is_some_and(|zones| zones.critical.is_empty());
+    let zones = if survives_zones { " or any one zone, apart from Kafka's own replicas" } else { "" };
     let would_lack_memory = document.notes.iter().any(|note| note.code == Some(Problem::ReplicaDoesNotFit));
     let memory = if would_lack_memory { "; a failure would leave too little memory for standbys" } else { "" };
     document.summary = match &document.no_failover {
         Some(no_failover) => format!("{what}; {no_failover}"),
-        None => format!("{what}{survives}{memory}{}", predicted(document)),
+        None => format!("{what}{survives}{zones}{memory}{}", predicted(document)),
     };
     document.problems = findings.iter().map(|finding| finding.text.clone()).collect();
     document.findings = findings;

@@ -39,8 +39,8 @@ section! {
         pub slot: String = String::new(),
         /// The directory for this node's identity, Raft log and checkpoints. Only one process can use it at a time.
         pub data_dir: PathBuf = PathBuf::from("/var/lib/hotspare"),
-        /// The failure zone of this node, such as a rack. If possible, a standby is placed in a different zone from its
-        /// active. Default: this node's entry in `zones`.
+        /// The failure zone of this node, such as a rack. Voters and the copies of a partition are spread over the
+        /// zones. Default: this node's entry in `zones`.
         pub zone: String = String::new(),
         /// Failure zones of all nodes by slot, so that all nodes can have the same file.
         pub zones: BTreeMap<String, String> = BTreeMap::new(),

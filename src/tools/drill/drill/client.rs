@@ -1,5 +1,6 @@
 //! An API client that skips dead and frozen nodes.
 
+use std::panic::resume_unwind;
 use std::time::{Duration, Instant};
 
 use hotspare_api::client::{Client, ClientArgs, ClientError};
@@ -77,6 +78,21 @@ impl ClusterClient {
     ) -> Result<T, ClientError> {
         let body = serde_json::to_string(body).unwrap_or_default();
         self.try_each(|client| client.post(path, &body, id)?.document())
+    }
+
+    /// Sends all requests at the same time, to the node that responded last.
+    pub(super) fn post_together<T: DeserializeOwned + Send>(
+        &self,
+        path: &str,
+        bodies: &[impl Serialize + Sync],
+    ) -> Result<Vec<T>, ClientError> {
+        let client = self.clients.get(self.first).ok_or(ClientError::Unreachable(Vec::new()))?;
+        let post =
+            |body| client.post(path, &serde_json::to_string(body).unwrap_or_default(), &new_request_id())?.document();
+        std::thread::scope(|scope| {
+            let requests: Vec<_> = bodies.iter().map(|body| scope.spawn(move || post(body))).collect();
+            requests.into_iter().map(|request| request.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
+        })
     }
 
     fn try_each<T>(&mut self, request: impl Fn(&Client) -> Result<T, ClientError>) -> Result<T, ClientError> {

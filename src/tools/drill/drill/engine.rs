@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use hotspare_api::document::{PartitionDoc, StatusDoc};
+use hotspare_api::document::{Member, PartitionDoc, StatusDoc};
 use hotspare_api::responses::HistoryDoc;
 use hotspare_cluster_core::history::{Outage, Reason};
 use hotspare_os::wall_clock_ms;
@@ -42,7 +42,7 @@ pub(crate) trait Target {
     fn missing(&mut self, status: &StatusDoc, waited: Duration) -> Result<Option<String>, DrillError>;
 
     /// Checks a status during a failover against the status before the fault. An error aborts the drill.
-    fn check_failover(&self, _before: &StatusDoc, _now: &StatusDoc) -> Result<(), DrillError> {
+    fn check_failover(&self, _victim: &Victim, _before: &StatusDoc, _now: &StatusDoc) -> Result<(), DrillError> {
         Ok(())
     }
 }
@@ -50,15 +50,29 @@ pub(crate) trait Target {
 /// The node that receives a fault.
 pub(crate) struct Victim {
     pub(crate) slot: Slot,
-    /// The partitions that were active on the node before the fault, with their epochs.
+    /// The other nodes of its zone, if they fail with it.
+    pub(super) neighbours: Vec<Slot>,
+    /// The partitions that were active on these nodes before the fault, with their epochs.
     pub(crate) epochs: BTreeMap<PartitionId, Epoch>,
 }
 
 impl Victim {
     pub(crate) fn new(status: &StatusDoc, slot: Slot) -> Self {
-        let actives =
-            status.partitions.iter().filter(|part| part.active.as_ref().is_some_and(|node| node.slot == slot));
-        Self { epochs: actives.map(|part| (part.partition, part.epoch)).collect(), slot }
+        Self::with_neighbours(status, slot, Vec::new())
+    }
+
+    pub(super) fn with_neighbours(status: &StatusDoc, slot: Slot, neighbours: Vec<Slot>) -> Self {
+        let is_hit = |node: &Member| node.slot == slot || neighbours.contains(&node.slot);
+        let actives = status.partitions.iter().filter(|part| part.active.as_ref().is_some_and(is_hit));
+        Self { epochs: actives.map(|part| (part.partition, part.epoch)).collect(), slot, neighbours }
+    }
+
+    pub(super) fn slots(&self) -> Vec<Slot> {
+        [std::slice::from_ref(&self.slot), &self.neighbours].concat()
+    }
+
+    fn names(&self) -> String {
+        self.slots().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
     }
 
     /// Returns a partition of the victim that no successor has taken over yet.
@@ -68,7 +82,7 @@ impl Victim {
     }
 
     pub(super) fn not_replaced(&self, partition: PartitionId, timeout: Duration) -> DrillError {
-        let (slot, seconds) = (&self.slot, timeout.as_secs());
+        let (slot, seconds) = (self.names(), timeout.as_secs());
         DrillError::Failed(format!("no successor took over partition {partition} from {slot} within {seconds} s"))
     }
 }
@@ -208,7 +222,7 @@ impl<'a, T: Target> Drill<'a, T> {
         outages.retain(|it| it.reason != Some(Reason::Rebalance));
         let observed_ms = times_ms.values().copied().max_by(f64::total_cmp).filter(|_| is_complete);
         let sample = Sample {
-            slot: victim.slot.0.clone(),
+            slot: victim.names(),
             detail: String::new(),
             at,
             time_ms: observed_ms,
@@ -242,7 +256,7 @@ impl<'a, T: Target> Drill<'a, T> {
             if !drill.refresh() {
                 return Ok(false);
             }
-            drill.target.check_failover(&before, &drill.status)?;
+            drill.target.check_failover(victim, &before, &drill.status)?;
             match (start.elapsed() >= timeout, victim.orphaned_partition(&drill.status)) {
                 (true, Some(partition)) => Err(victim.not_replaced(partition, timeout)),
                 (is_late, _) => Ok(is_late),

@@ -7,8 +7,9 @@ use hotspare_types::{PartitionId, Problem};
 
 use super::Scenario;
 
-/// Problems of past or incoming data. They do not make a failover less safe, and no failover fixes them.
-const DATA_PROBLEMS: &[Problem] = &[
+/// These problems do not make the failover of a node less safe, and no failover fixes them.
+const UNRELATED_PROBLEMS: &[Problem] = &[
+    Problem::ZoneCritical,
     Problem::OutputsLost,
     Problem::DevicesSplit,
     Problem::InputRefused,
@@ -32,7 +33,8 @@ fn health_problem(status: &StatusDoc) -> Option<String> {
     if status.findings.is_empty() {
         return (status.health != HealthState::Ok).then(|| status.summary.clone());
     }
-    let worst = status.findings.iter().find(|finding| finding.code.is_none_or(|code| !DATA_PROBLEMS.contains(&code)));
+    let worst =
+        status.findings.iter().find(|finding| finding.code.is_none_or(|code| !UNRELATED_PROBLEMS.contains(&code)));
     worst.map(|finding| finding.text.clone())
 }
 
@@ -65,6 +67,19 @@ pub(super) fn objections(status: &StatusDoc, scenarios: &[Scenario], partition: 
     }
     for part in status.partitions.iter().filter(|part| part.promotable == 0) {
         reasons.push(format!("partition {} has no standby that could take over", part.partition));
+    }
+    if scenarios.iter().any(|scenario| scenario.fails_zone()) {
+        reasons.extend(zone_objections(status));
+    }
+    reasons
+}
+
+pub(super) fn zone_objections(status: &StatusDoc) -> Vec<String> {
+    let mut reasons: Vec<_> = status.zones.iter().flat_map(|it| &it.critical).map(|risk| risk.text.clone()).collect();
+    if let Some(node) = status.nodes.iter().find(|node| node.zone.is_empty()) {
+        reasons.push(format!("{} has no zone. Repair: set node.zone on all nodes", node.slot));
+    } else if status.zones.is_none() {
+        reasons.push("the status does not say whether a zone may fail: see hotspare status".to_owned());
     }
     reasons
 }
@@ -188,6 +203,19 @@ mod tests {
         assert!(
             objections(&healthy(), &[Scenario::Kill], Some(PartitionId(9)))[0].contains("no partition 9; there are 2")
         );
+    }
+
+    #[test]
+    fn a_zone_is_drilled_only_if_the_status_says_that_it_may_fail() {
+        let reasons = |zones: [&str; 3], scenario| {
+            let mut view = fixture::healthy_view();
+            view.nodes.iter_mut().zip(zones).for_each(|(node, zone)| node.zone = zone.to_owned());
+            objections(&status(&fixture::snapshot(view)), &[scenario], None).join("\n")
+        };
+        assert_eq!(reasons(["a", "b", "c"], Scenario::KillZone), "");
+        assert!(reasons(["a", "a", "b"], Scenario::FreezeZone).starts_with("if zone a were lost, 1 of 3 voters"));
+        assert_eq!(reasons(["a", "a", "b"], Scenario::Kill), "");
+        assert!(reasons(["", "", ""], Scenario::KillZone).starts_with("hotspare-0 has no zone"));
     }
 
     #[test]

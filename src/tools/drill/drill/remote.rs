@@ -84,8 +84,8 @@ impl Target for RemoteCluster<'_> {
         }
     }
 
-    fn check_failover(&self, before: &StatusDoc, now: &StatusDoc) -> Result<(), DrillError> {
-        if nodes_lost(before, now) > 1 {
+    fn check_failover(&self, victim: &Victim, before: &StatusDoc, now: &StatusDoc) -> Result<(), DrillError> {
+        if nodes_lost(before, now) > 1 + victim.neighbours.len() {
             return Err(DrillError::Inconclusive(format!(
                 "a node that the drill did not touch is down: {}",
                 now.summary
@@ -144,6 +144,10 @@ impl Drill<'_, RemoteCluster<'_>> {
         }
         let (mut sample, recovery) = self.sample(victim, |drill| match scenario {
             Scenario::Kill | Scenario::KillLeader => drill.fail(victim, Fault::Exit, timeout),
+            Scenario::KillZone => drill.fail_zone(victim, &Fault::Exit, timeout),
+            Scenario::FreezeZone => {
+                drill.fail_zone(victim, &Fault::Freeze { for_ms: lasting_ms(settings.suspect_after) }, timeout)
+            }
             Scenario::Freeze => {
                 drill.fail(victim, Fault::Freeze { for_ms: lasting_ms(settings.suspect_after) }, timeout)
             }
@@ -163,6 +167,7 @@ impl Drill<'_, RemoteCluster<'_>> {
         sample.judge(scenario.measure(), scenario.reader_allowance(&settings));
         match scenario {
             Scenario::KillSuccessor => sample.detail = format!("and its successor {point_name}"),
+            Scenario::KillZone | Scenario::FreezeZone => sample.detail = self.describe_zone(victim, &sample),
             Scenario::RestartAll => sample.slot = "all".to_owned(),
             _ => {}
         }
@@ -170,7 +175,7 @@ impl Drill<'_, RemoteCluster<'_>> {
     }
 
     /// Tells the cluster whose failovers are the drill's from now on.
-    fn name_targets(&mut self, slots: Vec<Slot>) -> Result<(), DrillError> {
+    pub(super) fn name_targets(&mut self, slots: Vec<Slot>) -> Result<(), DrillError> {
         self.target.operations.submit(&TargetDrill { drill: self.target.lease.drill, slots }, "")?;
         Ok(())
     }
@@ -197,6 +202,9 @@ impl Drill<'_, RemoteCluster<'_>> {
         if scenario == Scenario::KillLeader {
             self.give_leader_an_active(partition)?;
             victim = self.target_node(|status| Some(status.leader.clone()?.slot))?;
+        }
+        if scenario.fails_zone() {
+            victim = self.target_zone(victim.slot)?;
         }
         victim.epochs.retain(|id, _| scenario != Scenario::Switchover || *id == partition);
         Ok(victim)
@@ -235,7 +243,7 @@ impl Drill<'_, RemoteCluster<'_>> {
                 return Ok(false);
             }
             away_for = frozen_at.elapsed();
-            drill.target.check_failover(&before, &drill.status)?;
+            drill.target.check_failover(victim, &before, &drill.status)?;
             watch.observe(&drill.status, away_for);
             if !is_replaced && victim.orphaned_partition(&drill.status).is_none() && watch.times().is_ok() {
                 is_replaced = true;

@@ -18,7 +18,7 @@ use crate::outage::Summary;
 /// The measurements of one fault or operation.
 #[derive(Clone, Debug, Serialize)]
 pub struct Sample {
-    /// The target node, or `all` for a rolling restart.
+    /// The target nodes, or `all` for a rolling restart.
     pub slot: String,
     /// The variant of the scenario, if it has several.
     pub detail: String,

@@ -184,7 +184,7 @@ fn run_scenarios(
         let mut samples = Vec::new();
         let result = (0..options.repeat).try_for_each(|turn| {
             let (sample, recovery) = drill.run_scenario(scenario, turn)?;
-            let line = format!(
+            let mut line = format!(
                 "{} {} of {}: {}: {}",
                 scenario.name(),
                 turn + 1,
@@ -192,6 +192,9 @@ fn run_scenarios(
                 sample.slot,
                 sample.describe(scenario.measure())
             );
+            if scenario.fails_zone() {
+                line += &format!(" ({})", sample.detail);
+            }
             drill.target.progress.print(line);
             for successor in sample.events.iter().map(|event| &event.to.slot) {
                 if options.sends_tests && tested.insert(successor.clone()) {

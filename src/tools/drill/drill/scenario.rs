@@ -34,6 +34,10 @@ pub enum Scenario {
     RestartAll,
     /// Freeze an active's process for longer than `planner.rebalance_after`, and time the return of the standbys.
     StayAway,
+    /// Kill all nodes in the zone of an active together.
+    KillZone,
+    /// Freeze all nodes in the zone of an active together, for about 5 seconds.
+    FreezeZone,
 }
 
 /// What the drill's own reader measures.
@@ -62,6 +66,8 @@ impl Scenario {
             Self::CutKafka => "cut-kafka",
             Self::RestartAll => "restart-all",
             Self::StayAway => "stay-away",
+            Self::KillZone => "kill-zone",
+            Self::FreezeZone => "freeze-zone",
         }
     }
 
@@ -73,19 +79,21 @@ impl Scenario {
     #[must_use]
     pub fn measure(self) -> Measure {
         match self {
-            Self::Kill | Self::Freeze | Self::KillLeader | Self::CutKafka => Measure::Outage,
+            Self::Kill | Self::Freeze | Self::KillLeader | Self::CutKafka | Self::KillZone | Self::FreezeZone => {
+                Measure::Outage
+            }
             Self::StayAway => Measure::Protection,
             _ => Measure::Silence,
         }
     }
 
-    /// The longest acceptable time. There is no objective when two nodes fail.
+    /// The longest acceptable time. There is no objective when a successor fails too.
     #[must_use]
     pub(super) fn objective(self, settings: &ClusterSettings) -> Option<Duration> {
         let (killed, silent) = (settings.objective, settings.objective_silent);
         match self {
-            Self::Kill | Self::KillLeader => Some(killed),
-            Self::Freeze => Some(silent),
+            Self::Kill | Self::KillLeader | Self::KillZone => Some(killed),
+            Self::Freeze | Self::FreezeZone => Some(silent),
             // The planner first waits `stalled_after` for Kafka to respond again.
             Self::CutKafka => Some(settings.stalled_after + silent),
             // A planned move may pause a partition for as long as a failover.
@@ -104,7 +112,11 @@ impl Scenario {
         }
     }
 
-    /// How many nodes the scenario takes down at the same time.
+    pub(super) fn fails_zone(self) -> bool {
+        matches!(self, Self::KillZone | Self::FreezeZone)
+    }
+
+    /// How many nodes the scenario takes down at the same time, at least.
     #[must_use]
     pub fn nodes_down(self) -> usize {
         match self {

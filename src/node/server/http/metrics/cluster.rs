@@ -143,6 +143,10 @@ pub(super) fn planner(page: &mut Page, scrape: &ScrapeInput<'_>) {
         }
     });
     page.one(&all::FAILURE_TOLERANCE, status.tolerance.map(f64::from));
+    if let Some(zones) = &status.zones {
+        page.one(&all::ZONES, Some(count(zones.count)));
+        page.one(&all::CRITICAL_ZONES, Some(count(zones.critical.len())));
+    }
     page.fill(&all::FAILOVER_PREDICTED, |series| {
         let Some(predicted) = &status.predicted_ms else { return };
         let PredictedDoc { killed, silent, switchover, .. } = *predicted;

@@ -92,6 +92,7 @@ fn value(lines: &[String], begin: &str) -> f64 {
 /// Makes the node the leader and records one of every event, so that each metric has a series.
 fn see_everything(scene: &mut Scene) {
     (scene.view.is_leader, scene.view.leader, scene.view.quorum_age_ms) = (true, Some(NodeId(57)), Some(10));
+    scene.view.nodes[0].zone = "a".to_owned();
     scene.view.refused_connections.insert("cluster_id".to_owned(), 1);
     scene.meters.observe(&PEER_RTT, &["hotspare-0"], 0.1);
     scene.meters.set(&TOPIC_SETTING_WRONG, &["t", "exists"], 0.0);

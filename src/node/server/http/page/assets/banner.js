@@ -78,10 +78,11 @@ export function verdict(state) {
           "Survives 0 failures",
           "Does not survive another failure",
         );
+  const zones = status.zones ? `${zoneOutlook(status.zones)} ` : "";
   const killed = status.predicted_ms?.killed;
   const source = status.predicted_ms?.measured_failovers ? "" : " (built-in times)";
   const predicted = typeof killed === "number" ? `Predicted failover ${(killed / 1000).toFixed(2)} s${source}.` : "";
-  const outlook = status.no_failover ? `${sentence(status.no_failover)}.` : survives + predicted;
+  const outlook = status.no_failover ? `${sentence(status.no_failover)}.` : survives + zones + predicted;
   const delay = inputDelay(status) && `, but ${inputDelay(status)} behind the input`;
   return {
     look: status.health,
@@ -90,6 +91,12 @@ export function verdict(state) {
       worst === undefined ? `${counted(status.partitions.length, "partition")}, all active${delay}` : sentence(worst),
     more: status.has_quorum ? outlook : withoutQuorum(status),
   };
+}
+
+/** @param {NonNullable<Status["zones"]>} zones */
+function zoneOutlook({ critical }) {
+  if (critical.length === 0) return "Survives the loss of any one zone, apart from Kafka's own replicas.";
+  return `Does not survive the loss of zone ${critical.map((risk) => shown(risk.zone)).join(" or ")}.`;
 }
 
 /**
