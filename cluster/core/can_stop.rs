@@ -21,11 +21,8 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
     let lacking: Vec<_> =
         judged.iter().filter_map(|(node, why)| Some(format!("; {} {}", node.slot, (*why)?))).collect();
     let voters = judged.len() - lacking.len();
-    let quorum = view.voters.len() / 2 + 1;
-    if voters < quorum {
-        let all = view.voters.len();
-        let lacking = lacking.concat();
-        objections.push(format!("{voters} of {all} voters would be left, and a quorum needs {quorum}{lacking}"));
+    if let Some(shortfall) = too_few(voters, view.voters.len()) {
+        objections.push(format!("{shortfall}{}", lacking.concat()));
     }
     if view.leader.is_none() {
         objections.push("no raft leader is known here, so no partition could be handed over".to_owned());
@@ -61,6 +58,24 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
         });
     }
     Ok(objections)
+}
+
+/// Says why the quorum depends on the nodes in `slots`, if it does. Other slots than those of voters change nothing.
+pub fn quorum_loss<'a>(nodes: impl Iterator<Item = &'a NodeView>, slots: &[Slot]) -> Option<String> {
+    let voters = nodes.filter(|node| node.voter);
+    let (leaving, staying): (Vec<_>, Vec<_>) = voters.partition(|node| slots.contains(&node.slot));
+    let last = &leaving.last()?.slot;
+    let left = staying.iter().filter(|node| node.state == Liveness::Live).count();
+    let shortfall = too_few(left, leaving.len() + staying.len())?;
+    Some(format!(
+        "{shortfall}. Repair: start the voters that are down, or remove one node at a time: \
+         hotspare drain {last} --evacuate, and hotspare remove {last}"
+    ))
+}
+
+fn too_few(left: usize, all: usize) -> Option<String> {
+    let quorum = all / 2 + 1;
+    (left < quorum).then(|| format!("{left} of {all} voters would be left, and a quorum needs {quorum}"))
 }
 
 fn replica(node: &NodeView, partition: PartitionId) -> Option<&ReplicaReport> {

@@ -50,6 +50,7 @@ from release import (
     volumes,
     wait_whole,
 )
+from zones import scale_refused, zone_loss
 
 
 # --- pods ---------------------------------------------------------------------------------------------------------------
@@ -486,6 +487,7 @@ HOURLY = DRILL | {
     "drillJob.scenarios": ["kill", "freeze", "switchover"],
     "drillJob.repeat": 1,
 }
+FIVE = QUICK | {"replicas": 5, "config.replication.standbys": 1}
 SHELL = "hotspare.local/shell:1"
 BACKUP = {"backupJob": {"enabled": True, "schedule": "0 0 29 2 *", "claim": "backups", "keep": 2, "shellImage": SHELL}}
 # Only a native sidecar can read the Secret. It hands the files to the nodes and the backups, as a token helper would.
@@ -532,6 +534,8 @@ ACTIONS = {
     "reinstall": Action("`helm uninstall` and install: all nodes end, volumes and ids stay", reinstall),
     "drill": Action("the chart's drill: kill, stop and drain, four times each", drill, DRILL),
     "drill-hourly": Action("the chart's drill on hourly windows, quiet and busy", drill_quiet_and_busy, HOURLY, is_own_cluster=True),
+    "zone-loss": Action("a zone with two of five pods is lost", zone_loss, FIVE | {"config.cluster.name": "k8s-zones"}, is_own_cluster=True),
+    "scale-refused": Action("5→3 with two votes on the last pods", scale_refused, FIVE | {"config.cluster.name": "k8s-votes"}, is_own_cluster=True),
     "config-apply": Action("`helm upgrade` changes a rule, as in the manual", config_apply, {"config.cluster.name": "k8s-apply"}, is_own_cluster=True),
     "restore": Action("the chart's restore into a new cluster", restore, BACKUP | {"config.cluster.name": "k8s-lost"}, is_own_cluster=True),
     "first-example": Action("the manual's first example, and a new rule", installs.first_example, is_own_cluster=True),

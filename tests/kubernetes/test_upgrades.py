@@ -205,6 +205,32 @@ class Settings(Case):
             self.assertEqual(bool(find(after, "Job", "hotspare-apply")), is_enabled)
 
 
+class Scale(Case):
+    def hook(self, objects):
+        return find(objects, "Job", "hotspare-scale")["spec"]["template"]
+
+    def test_the_cluster_is_asked_about_the_pods_that_would_go(self):
+        before = helm([], "--set-json=networkPolicy.clients=[]", "--set=replicas=5")
+        after = upgrade(before)
+        hook = self.hook(after)
+        arguments = hook["spec"]["containers"][0]["args"]
+        self.assertEqual(arguments[:2] + arguments[3:], ["can-stop", "--quorum-only", "hotspare-3", "hotspare-4"])
+        self.assertIn("hotspare-auth-reader", str(hook["spec"]["volumes"]))
+        admitted = [peer for rule in find(before, "NetworkPolicy", "hotspare")["spec"]["ingress"] for peer in rule["from"]]
+        own = find(after, "NetworkPolicy", "hotspare-scale")
+        self.assertIn({"podSelector": own["spec"]["podSelector"]}, admitted)
+        self.assertLessEqual(own["spec"]["podSelector"]["matchLabels"].items(), hook["metadata"]["labels"].items())
+        self.assertEqual(own["metadata"]["annotations"]["helm.sh/hook"], "pre-upgrade")
+
+    def test_the_cluster_is_not_asked_unless_replicas_falls(self):
+        for objects in (self.new, upgrade(self.new), upgrade(self.new, "--set=replicas=5")):
+            self.assertEqual([one["kind"] for one in objects if one["metadata"]["name"] == "hotspare-scale"], [])
+
+    def test_the_hook_waits_for_no_token_that_the_upgrade_makes(self):
+        before = [one for one in helm([], "--set=replicas=4") if one["kind"] != "Secret"]
+        self.assertNotIn("token", str(self.hook(upgrade(before))["spec"].get("volumes")))
+
+
 class WithoutHelm(Case):
     """Argo CD and Kustomize cannot look at the release, so the user takes the steps."""
 

@@ -373,6 +373,9 @@ fn one_node_is_drained_at_a_time_and_can_stop_then() {
     tokens.ok(&cluster, 0, &["can-stop", "hotspare-1"]);
     let no = tokens.ok(&cluster, 3, &["can-stop", "hotspare-1", "hotspare-2"]);
     assert!(no.contains("1 of 3 voters would be left"), "{no}");
+    tokens.ok(&cluster, 0, &["can-stop", "--quorum-only", "hotspare-2", "hotspare-7"]);
+    let no = tokens.ok(&cluster, 3, &["can-stop", "--quorum-only", "hotspare-1,hotspare-2", "hotspare-7"]);
+    assert!(no.contains("1 of 3 voters would be left") && no.contains("Repair"), "{no}");
     let (code, said, err) = tokens.taken(&mut cluster, &["drain", "hotspare-2", "--reason", "too", "--wait", "1s"]);
     assert!(
         code == 4 && err.contains("hotspare-1 is being drained by alice") && err.contains("still running, op-"),
@@ -398,6 +401,13 @@ fn one_node_is_drained_at_a_time_and_can_stop_then() {
         .collect();
     let id = |text: &str| serde_json::from_str::<Value>(text).expect("JSON")["id"].clone();
     assert_eq!(id(&twice[0]), id(&twice[1]));
+
+    // A node that has lost its data knows no voters, and must not take that for a yes.
+    cluster.nodes.iter_mut().for_each(|node| node.kill9());
+    std::fs::remove_dir_all(cluster.dir().join("hotspare-0/data")).expect("the node's folder");
+    cluster.nodes[0].start();
+    cluster.wait_until("the empty node responds", WITHIN, |cluster| cluster.nodes[0].status());
+    tokens.ok(&cluster, 5, &["can-stop", "--quorum-only", "hotspare-1", "hotspare-2"]);
 }
 
 #[test]

@@ -5,7 +5,7 @@
 # until you have chosen. Set this if Helm installs the release, and `helm diff` or helmfile only previews it. Never set it for Argo CD.
 installedByHelm: false
 
-# Nodes. May be changed without restarting any; the first voters stay those of config.cluster.voters.
+# Nodes. May be changed without restarting any. `helm upgrade` refuses a lower number that would remove the quorum.
 replicas: 3
 
 image:

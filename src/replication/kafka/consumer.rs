@@ -7,3 +7,4 @@ pub(crate) mod reader;
 pub(crate) mod request;
 pub(crate) mod session;
 mod subscription;
+mod volume;

@@ -97,16 +97,7 @@ pub(crate) enum Command {
         client: ClientArgs,
     },
     /// Check whether nodes can be stopped safely. If not, prints the reason and exits with 3.
-    CanStop {
-        /// Names of the nodes.
-        #[arg(required_unless_present = "zone")]
-        slots: Vec<String>,
-        /// All nodes of this zone.
-        #[arg(long)]
-        zone: Option<String>,
-        #[command(flatten)]
-        client: ClientArgs,
-    },
+    CanStop(crate::can_stop::CanStopArgs),
     /// Start consuming partitions that were added to the input topic.
     AdoptPartitions {
         #[command(flatten)]

@@ -19,6 +19,7 @@
 
 mod alarms;
 mod arguments;
+mod can_stop;
 mod config_arguments;
 mod config_check;
 mod config_diff;
@@ -117,7 +118,7 @@ fn run(arguments: Arguments, mut parser: clap::Command, out: &mut dyn Write, err
         Command::Upgrade { command } => upgrade::run(&command, out, err),
         Command::Operate(command) => operate::run(&command, out, err),
         Command::Join { request, client } => operate::join(request, &client, out, err),
-        Command::CanStop { slots, zone, client } => operate::can_stop(slots, zone.as_deref(), &client, out),
+        Command::CanStop(args) => can_stop::run(args, out),
         Command::AdoptPartitions { config, common } => {
             topics::adopt(&config.load()?, &common.for_cluster(err)?, out, err)
         }

@@ -1,6 +1,5 @@
 //! Sends operations to the cluster and prints their progress.
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -114,36 +113,6 @@ pub(crate) fn join(request: Join, args: &ClientArgs, out: &mut dyn Write, err: &
             format!("{} joins under a new id; its old identity is in {aside}\n", reply.server)
         }),
         Err(error) => print_refusal("refused", error, args.format, out),
-    }
-}
-
-fn slots_of_zone(client: &Client, zone: &str) -> Result<Vec<String>, Failure> {
-    let StatusDoc { mut nodes, .. } = client.get("/v1/status")?.document()?;
-    nodes.retain(|node| !node.zone.is_empty());
-    let slots: Vec<_> = nodes.iter().filter(|node| node.zone == zone).map(|node| node.slot.0.clone()).collect();
-    if !slots.is_empty() {
-        return Ok(slots);
-    }
-    let zones = Vec::from_iter(BTreeSet::from_iter(nodes.iter().map(|node| node.zone.as_str()))).join(", ");
-    let known = if zones.is_empty() { "no node has node.zone".to_owned() } else { format!("the zones are {zones}") };
-    Err(Failure::new(Exit::Usage, format!("there is no zone {zone}; {known}")))
-}
-
-pub(crate) fn can_stop(
-    mut slots: Vec<String>,
-    zone: Option<&str>,
-    args: &ClientArgs,
-    out: &mut dyn Write,
-) -> CommandResult {
-    let client = Client::new(args);
-    if let Some(zone) = zone {
-        slots.extend(slots_of_zone(&client, zone)?);
-    }
-    match client.get(&format!("/v1/can-stop/{}", slots.join(","))) {
-        Ok(reply) => {
-            print_reply(&reply, args.format, out, |_: &Value| format!("yes: {} may stop now\n", slots.join(", ")))
-        }
-        Err(error) => print_refusal("no", error, args.format, out),
     }
 }
 

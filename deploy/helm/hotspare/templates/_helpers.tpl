@@ -190,7 +190,16 @@ volumeMounts:
   {{- include "hotspare.kafkaMounts" .root | nindent 2 }}
 {{- end }}
 
-{{- /* The voters by their own names, for --server. The Service could choose a pod that is about to end. */}}
+{{- /* The pods of the running release that a lower replicas removes. */}}
+{{- define "hotspare.leavingPods" -}}
+{{- $name := include "hotspare.name" . }}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 }}
+{{- range untilStep (int .Values.replicas) (int $running) 1 }}
+- {{ $name }}-{{ . }}
+{{- end }}
+{{- end }}
+
+{{- /* The first pods by their own names, for --server. The Service could choose a pod that is about to end. */}}
 {{- define "hotspare.servers" -}}
 {{- $name := include "hotspare.name" . }}
 {{- range $at := until (dig "cluster" "voters" 3 .Values.config | int) }}

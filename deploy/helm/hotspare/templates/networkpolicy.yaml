@@ -1,7 +1,10 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $jobs := dict "drill" .Values.drillJob "apply" .Values.configApply "devices" .Values.devicesApply "backup" .Values.backupJob "restore" .Values.restoreJob }}
+{{- $_ := set $jobs "scale" (dict "enabled" (include "hotspare.leavingPods" .)) }}
 {{- /* The Jobs that send requests to the nodes. */}}
-{{- $clients := list "drill" "apply" "devices" }}
+{{- $clients := list "drill" "apply" "devices" "scale" }}
+{{- /* The Jobs that run before the objects of a revision exist. */}}
+{{- $hooks := dict "restore" "pre-install" "scale" "pre-upgrade" }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -31,7 +34,8 @@ spec:
           port: 7401
     {{- end }}
     {{- range $clients }}
-    {{- if (get $jobs . | default dict).enabled }}
+    {{- /* This policy is the one that the next upgrade's hook meets. */}}
+    {{- if or (get $jobs . | default dict).enabled (and (eq . "scale") (include "hotspare.isHelm" $)) }}
     - from:
         - podSelector:
             matchLabels:
@@ -86,7 +90,7 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  {{- $hook := eq $part "restore" | ternary (dict "helm.sh/hook" "pre-install" "helm.sh/hook-weight" "-1") dict }}
+  {{- $hook := hasKey $hooks $part | ternary (dict "helm.sh/hook" (get $hooks $part) "helm.sh/hook-weight" "-1") dict }}
   {{- include "hotspare.metadata" (dict "root" $ "suffix" (printf "-%s" $part) "part" $part "annotations" $hook) | nindent 2 }}
 spec:
   podSelector:

@@ -18,6 +18,7 @@ use uuid::Uuid;
 use super::pace::ResponseLimit;
 use super::request::{Fetch, FetchResult, PartitionResponse, WantedPartition};
 use super::subscription::{AssignmentId, RETRY_BACKOFF, Subscription};
+use super::volume::Volume;
 use crate::error::RequestError;
 use crate::log::ObservedEnd;
 use crate::record::Topic;
@@ -82,6 +83,7 @@ impl Session {
             lanes: BTreeMap::new(),
             delivered_at: BTreeMap::new(),
             limit: ResponseLimit::new(options.bytes_max),
+            volume: Volume::new(Instant::now()),
             requests: 0,
             stale_topics: Topics::new(),
             metadata_version: None,
@@ -131,6 +133,7 @@ struct Worker {
     /// When each broker last returned records to a long poll. The responses to a reader that lags must not put off the next one.
     delivered_at: BTreeMap<String, Instant>,
     limit: ResponseLimit,
+    volume: Volume,
     /// The number of requests so far.
     requests: u64,
     /// The topics whose metadata may be stale.
@@ -293,7 +296,8 @@ impl Worker {
         let now = Instant::now();
         let mut assignments = BTreeMap::new();
         let mut partitions = Vec::new();
-        let mut rack = self.options.rack.as_str();
+        let is_quiet_input = self.options.kind == Topic::Input && !self.volume.is_large(now);
+        let mut rack = if is_quiet_input { "" } else { self.options.rack.as_str() };
         // The order rotates, because a broker fills the response in order and returns an oversized batch only for the first
         // partition.
         let (last, first) = ids.split_at(usize::try_from(number).unwrap_or(0) % ids.len());
@@ -338,6 +342,7 @@ impl Worker {
         let pause = request.connection.throttled_until().map(|until| until.saturating_duration_since(now));
         let bytes = records.map(|records| records.len()).sum();
         self.limit.record(bytes, pause, now);
+        self.volume.record(bytes, now);
         let mut unanswered: BTreeSet<_> = request.assignments.values().map(|(id, _)| *id).collect();
         unanswered.retain(|id| {
             let Some(subscription) = self.subscriptions.get_mut(id) else { return false };
