@@ -1,6 +1,6 @@
 //! The one answer to "does this partition work?". Pure.
 //!
-//! [`resolve`] turns aged reports into a [`Condition`]. The planner, the status, the metrics and the history all read it, and differ
+//! `resolve` turns aged reports into a [`Condition`]. The planner, the status, the metrics and the history all read it, and differ
 //! only in their [`Limits`]: the history counts a wait of half a second, for which nobody should be woken up.
 //!
 //! Missing reports never mean health. Where the active is not heard, a standby is the *witness*: it sees in Kafka whether the
