@@ -141,6 +141,7 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
         .config(MESSY)
         .config("[replication]\nstandbys = 2\n[checkpoint]\ninterval = \"1s\"\n[node]\nstate_bytes_max = \"1GiB\"")
         .config("devices.key = 'serial'")
+        .config("[node.zones]\nhotspare-0 = 'a'\nhotspare-1 = 'b'\nhotspare-2 = 'c'")
         .config("[input.limits]\nmax_series = 1000\n[[alarm]]\nname = 'high'\nraise = 'value > 1e9'")
         .start();
     let mut workload = Workload::new(12, 2);
