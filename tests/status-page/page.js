@@ -349,6 +349,23 @@ const scenarios = [
     },
   ],
   [
+    "the banner says whether a zone may be lost",
+    async () => {
+      for (const { critical, expected } of [
+        { critical: [], expected: "Survives the loss of any one zone, apart from Kafka's own replicas." },
+        { critical: ["a", "<b>"], expected: "Does not survive the loss of zone a or <b>." },
+      ]) {
+        const page = await open();
+        const status = await (await page.request.get(address(0, "v1/status"))).json();
+        status.zones = { count: 3, critical: critical.map((zone) => ({ zone, text: "" })) };
+        await serve(page, status);
+        await page.goto(address(0));
+        await page.getByText(expected).waitFor();
+        await close(page);
+      }
+    },
+  ],
+  [
     "the next failover warns with the figure that misses its objective",
     async () => {
       for (const { killed, silent, expected } of [
