@@ -85,6 +85,7 @@ pub enum Adjustment {
 /// What decides the pace of one active.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Situation {
+    pub(crate) partition: PartitionId,
     pub(crate) batch: BatchSize,
     pub(crate) urgency: Urgency,
     pub(crate) uses_urgent_topic: bool,
@@ -138,6 +139,7 @@ pub(crate) struct Pace {
 /// What one commit showed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CommitSample {
+    pub(crate) partition: PartitionId,
     pub(crate) duration: Duration,
     pub(crate) bytes: usize,
     /// The pause that the broker's quota has imposed.
@@ -220,7 +222,7 @@ impl Pacer {
     }
 
     pub(crate) fn pace(&self, options: &ActiveOptions, situation: Situation, now: Instant) -> Pace {
-        let Situation { urgency, uses_urgent_topic, has_unread_input, has_due_timers, .. } = situation;
+        let Situation { partition, urgency, uses_urgent_topic, has_unread_input, has_due_timers, .. } = situation;
         let is_quiet = options.is_interval_flexible && urgency == Urgency::Quiet;
         let interval = if options.is_interval_flexible {
             self.interval(options.commit_interval, is_quiet, situation, now)
@@ -229,7 +231,7 @@ impl Pacer {
         };
         let mut limits = Limits { entries: options.commit_entries_max, bytes: options.commit_bytes_max };
         if self.has(Adjustment::Quota) {
-            limits.bytes = limits.bytes.min(self.budget.share(self.actives(), now));
+            limits.bytes = limits.bytes.min(self.budget.share(partition, self.actives(), now));
         }
         if has_due_timers && !has_unread_input && self.has(Adjustment::TimerBatch) {
             limits.entries = limits.entries.min(TIMER_BATCH_ENTRIES);

@@ -94,7 +94,7 @@ impl<M: StateMachine> CommitJob<M> {
         };
         let duration = self.begin.elapsed();
         let throttle = self.writer.throttle();
-        let sample = CommitSample { duration, bytes: self.size.bytes, throttle, transaction_timeout };
+        let sample = CommitSample { partition, duration, bytes: self.size.bytes, throttle, transaction_timeout };
         self.context.scheduler.pacer().record(sample, Instant::now());
         meters.count(&COMMITS, &["committed"]);
         meters.time(&COMMIT_SECONDS, &[], self.begin.elapsed());

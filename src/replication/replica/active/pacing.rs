@@ -16,6 +16,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let state = self.owned.replica.state();
         let context = &self.tenure.context;
         let situation = Situation {
+            partition: self.tenure.partition,
             batch: state.pending(),
             urgency: state.urgency(),
             uses_urgent_topic: state.uses_urgent_topic(),

@@ -295,7 +295,8 @@ impl<M: StateMachine> Tenure<M> {
             origin.restart_note.clear();
         }
         replica.tenure_origin = origin;
-        let pace = self.context.scheduler.pacer().pace(&self.context.options, Situation::default(), now);
+        let situation = Situation { partition: self.partition, ..Situation::default() };
+        let pace = self.context.scheduler.pacer().pace(&self.context.options, situation, now);
         let active = ActiveLoop {
             owned,
             writer: Some(result.writer),

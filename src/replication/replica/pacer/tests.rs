@@ -8,7 +8,11 @@ fn with_actives(count: u32) -> Pacer {
 
 fn sample(duration: Duration, bytes: usize, throttle_ms: u64) -> CommitSample {
     let throttle = Duration::from_millis(throttle_ms);
-    CommitSample { duration, bytes, throttle, transaction_timeout: Duration::from_secs(10) }
+    CommitSample { partition: PartitionId(0), duration, bytes, throttle, transaction_timeout: Duration::from_secs(10) }
+}
+
+fn share(pacer: &Pacer, partition: u32, now: Instant) -> usize {
+    pacer.budget.share(PartitionId(partition), pacer.actives(), now)
 }
 
 fn usual(pacer: &Pacer, now: Instant) -> Duration {
@@ -110,9 +114,22 @@ fn commits_give_way_to_a_promotion_until_it_ends_or_hangs() {
 fn each_full_transaction_raises_the_budget_while_several_are_in_flight() {
     let (mut pacer, now) = (Pacer::default(), Instant::now());
     (0..4).for_each(|partition| pacer.begin_promotion(PartitionId(partition), now));
-    let sample = sample(BASE, pacer.budget.share(4, now), 0);
-    (0..4).for_each(|_| pacer.record(sample, now));
-    assert_eq!([sample.bytes >> 10, pacer.budget.share(4, now) >> 10], [128, 163]);
+    let sample = sample(BASE, share(&pacer, 0, now), 0);
+    (0..4).for_each(|partition| pacer.record(CommitSample { partition: PartitionId(partition), ..sample }, now));
+    assert_eq!([sample.bytes >> 10, share(&pacer, 0, now) >> 10], [128, 163]);
+}
+
+#[test]
+fn a_busy_active_grows_beyond_the_shares_of_idle_ones_until_a_quota_shows() {
+    let (mut pacer, now) = (with_actives(100), Instant::now());
+    let mut fill = |partition, throttle_ms| {
+        let sample = sample(BASE, share(&pacer, partition, now), throttle_ms);
+        pacer.record(CommitSample { partition: PartitionId(partition), ..sample }, now);
+        sample.bytes >> 10
+    };
+    let sizes = [0; 22].map(|partition| fill(partition, 0));
+    assert_eq!([sizes[0], sizes[10], sizes[21]], [5, 47, 554]);
+    assert_eq!([fill(1, 0), fill(0, 1), fill(0, 0)], [12, 601, 12]);
 }
 
 #[test]
@@ -120,9 +137,9 @@ fn transactions_grow_while_they_are_full_and_shrink_under_a_quota() {
     let (mut pacer, now) = (Pacer::default(), Instant::now());
     let mut fill = |count, throttle_ms| {
         for _ in 0..count {
-            pacer.record(sample(BASE, pacer.budget.share(1, now), throttle_ms), now);
+            pacer.record(sample(BASE, share(&pacer, 0, now), throttle_ms), now);
         }
-        [now, now + budget::KEPT].map(|at| pacer.budget.share(1, at) >> 10)
+        [now, now + budget::KEPT].map(|at| share(&pacer, 0, at) >> 10)
     };
     assert_eq!([fill(2, 0), fill(5, 500)], [[800, 512]; 2]);
     assert_eq!([fill(1, 501), fill(9, 501)], [[400; 2], [32; 2]]);
