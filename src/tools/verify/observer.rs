@@ -1,11 +1,13 @@
 //! Reads topics with librdkafka, so that `verify` does not depend on the Kafka client whose results it checks.
 
 mod end;
+mod idle;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -18,9 +20,10 @@ use rdkafka::message::{BorrowedMessage, Headers as _};
 use rdkafka::{ClientConfig, Message, TopicPartitionList};
 
 use self::end::EndWatch;
+use self::idle::IdleClients;
 use crate::librdkafka::{Context, client_config};
 
-type Client = BaseConsumer<Context>;
+type Client = Arc<BaseConsumer<Context>>;
 
 /// The maximum number of events in one `poll`.
 const EVENTS_MAX: usize = 1024;
@@ -34,6 +37,7 @@ pub struct Observer {
     topics: TopicNames,
     timeout: Duration,
     queries: Client,
+    idle: Arc<IdleClients>,
 }
 
 impl Observer {
@@ -55,29 +59,45 @@ impl Observer {
             .set("queued.min.messages", "20000")
             .set("fetch.queue.backoff.ms", "10")
             // librdkafka reports the end of a partition only after an empty fetch, so keep fetches short.
-            .set("fetch.wait.max.ms", "20");
+            .set("fetch.wait.max.ms", "2");
         // A compressed fetch of small records takes many times its size in memory. A larger batch is still delivered.
         if !properties.contains_key("max.partition.fetch.bytes") {
             client.set("max.partition.fetch.bytes", "131072");
         }
         let (cluster, topics) = (config.cluster.name.clone(), config.topic_names());
         let queries = connect(&client, &properties, &cluster, "queries")?;
-        Ok(Self { client, properties, cluster, topics, timeout: kafka.operation_timeout.get(), queries })
+        Ok(Self {
+            client,
+            properties,
+            cluster,
+            topics,
+            timeout: kafka.operation_timeout.get(),
+            queries,
+            idle: Arc::default(),
+        })
     }
 
     fn topic_reader(&self, topic: &str, name: &str) -> Result<TopicReader, LogError> {
         let mut config = self.client.clone();
         // `EndWatch` needs them.
         config.set("statistics.interval.ms", "1000");
-        let client = connect(&config, &self.properties, &self.cluster, name)?;
-        Ok(TopicReader { client, topic: topic.to_owned(), timeout: self.timeout, ends: BTreeMap::new() })
+        let client = self.idle.take().map_or_else(|| connect(&config, &self.properties, &self.cluster, name), Ok)?;
+        let idle = Arc::clone(&self.idle);
+        Ok(TopicReader {
+            client,
+            idle,
+            has_failed: false,
+            topic: topic.to_owned(),
+            timeout: self.timeout,
+            ends: BTreeMap::new(),
+        })
     }
 }
 
 fn connect(client: &ClientConfig, properties: &Properties, cluster: &str, name: &str) -> Result<Client, LogError> {
     let mut client = client.clone();
     client.set("client.id", format!("{cluster}-{name}"));
-    let client: Client = client.create_with_context(Context::new((), properties)).map_err(log_error)?;
+    let client: Client = Arc::new(client.create_with_context(Context::new((), properties)).map_err(log_error)?);
     // Polling runs the OAuth token callback, which must happen before the first login.
     client.poll(Duration::ZERO);
     Ok(client)
@@ -132,6 +152,9 @@ impl Topics for Observer {
 
 struct TopicReader {
     client: Client,
+    idle: Arc<IdleClients>,
+    /// Further errors may be queued, and they do not name their topic.
+    has_failed: bool,
     topic: String,
     timeout: Duration,
     ends: BTreeMap<PartitionId, EndWatch>,
@@ -168,6 +191,7 @@ impl TopicReader {
             }
             // The rdkafka crate omits the partition of an error, so report it for all partitions.
             Err(error) => {
+                self.has_failed = true;
                 let code = error.rdkafka_error_code().map(|code| code as i32);
                 let error =
                     code.and_then(|code| forbidden("Fetch", &self.topic, code)).unwrap_or_else(|| log_error(error));
@@ -175,6 +199,15 @@ impl TopicReader {
             }
         }
         true
+    }
+}
+
+impl Drop for TopicReader {
+    fn drop(&mut self) {
+        let partitions = Vec::from_iter(self.ends.keys().copied());
+        if !self.has_failed && partitions.into_iter().all(|partition| self.unassign(partition).is_ok()) {
+            self.idle.put(Arc::clone(&self.client));
+        }
     }
 }
 
@@ -201,6 +234,7 @@ impl Reader for TopicReader {
     /// [`Event::End`] carries the last stable offset at the time of assignment. Later records may already have been
     /// delivered.
     fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) {
+        self.idle.close_old();
         let mut wait = timeout;
         for _ in 0..EVENTS_MAX {
             if !self.poll_once(std::mem::take(&mut wait), sink) {
