@@ -1,9 +1,11 @@
 //! Decompresses record batches, up to a size limit.
 
+use std::cell::RefCell;
 use std::io::Read;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
+use zstd::zstd_safe::DCtx;
 
 use super::batch_builder::{GZIP, LZ4, SNAPPY, ZSTD};
 use super::buffer::Buffer;
@@ -13,6 +15,14 @@ const BYTES_MAX: usize = 256 << 20;
 
 /// The header of the chunked Snappy format that Java clients write. Other clients write one raw block.
 const XERIAL_HEADER: &[u8] = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
+
+/// A producer chooses the size of zstd's window. A thread keeps no context that has grown beyond this.
+const CONTEXT_BYTES_MAX: usize = 16 << 20;
+
+thread_local! {
+    /// A new context takes longer than a small batch.
+    static ZSTD_CONTEXT: RefCell<Option<DCtx<'static>>> = const { RefCell::new(None) };
+}
 
 pub(super) fn decompress(compression: i16, compressed: Bytes) -> Result<Bytes> {
     if compression == 0 {
@@ -28,7 +38,15 @@ fn decompress_up_to(max: usize, compression: i16, compressed: &[u8]) -> Result<B
     let size = match compression {
         GZIP => read(&mut flate2::bufread::MultiGzDecoder::new(compressed))?,
         LZ4 => read(&mut lz4_flex::frame::FrameDecoder::new(compressed))?,
-        ZSTD => read(&mut zstd::stream::Decoder::with_buffer(compressed)?)?,
+        ZSTD => {
+            let mut context = ZSTD_CONTEXT.take().unwrap_or_default();
+            let size = read(&mut zstd::stream::Decoder::with_context(compressed, &mut context))?;
+            // A context that has stopped within a frame is not used again.
+            if size <= max && context.sizeof() <= CONTEXT_BYTES_MAX {
+                ZSTD_CONTEXT.set(Some(context));
+            }
+            size
+        }
         SNAPPY => snappy(max, compressed, &mut bytes)?,
         other => bail!("compression {other} is not known"),
     };
@@ -89,6 +107,8 @@ mod tests {
             assert_eq!(*decompress_up_to(100_000, compression, &compressed).unwrap(), plain);
             let error = decompress_up_to(99_999, compression, &compressed).unwrap_err().to_string();
             assert!(error.starts_with("it holds more than 99999 bytes. Repair: "), "{error}");
+            assert!(decompress_up_to(100_000, compression, &compressed[..compressed.len() / 2]).is_err());
+            assert_eq!(*decompress_up_to(100_000, compression, &compressed).unwrap(), plain, "after a failure");
         }
     }
 }
