@@ -24,6 +24,11 @@ pub(crate) struct Fold<'a> {
 /// A point and the next one, on which the verdict on a counter reading depends.
 pub(crate) type Step = (PendingPoint, Option<PendingPoint>);
 
+pub(crate) fn steps_of(points: impl Iterator<Item = PendingPoint>) -> impl Iterator<Item = Step> {
+    let mut points = points.peekable();
+    std::iter::from_fn(move || Some((points.next()?, points.peek().copied())))
+}
+
 impl<'a> Fold<'a> {
     /// `None` if the metric has no time-ordered aggregate.
     #[inline]
@@ -48,8 +53,7 @@ impl<'a> Fold<'a> {
     }
 
     pub(crate) fn steps(self, series: &Series, from_ms: i64) -> impl Iterator<Item = Step> {
-        let mut points = series.points(self.definition, from_ms).peekable();
-        std::iter::from_fn(move || Some((points.next()?, points.peek().copied())))
+        steps_of(series.points(self.definition, from_ms))
     }
 
     /// If the value is below the last good total of a counter, returns that total, and since when the counter has been below it.

@@ -3,9 +3,9 @@
 use std::cell::RefCell;
 
 use super::Series;
-use super::fold::Fold;
+use super::fold::{Fold, Step, steps_of};
 use crate::aggregates::{Bounds, StepEvent, Totals};
-use crate::changelog::{FoldState, Revision};
+use crate::changelog::{FoldState, PendingPoint, Revision};
 use crate::store::memory::trail::Trail;
 
 /// A provisional result starts this many points before its window if the fold is further behind. So a new point is not followed
@@ -16,23 +16,43 @@ const TRAIL_POINTS: usize = 32;
 /// A shorter trail saves too little to be kept.
 const TRAIL_STATES_MIN: usize = 3;
 
-/// What the points around a time book before a point is added there.
+/// What is needed to compare the bookings of the points around a time, before and after a point is added there.
 pub(crate) struct Bookings<'a> {
     fold: Fold<'a>,
+    /// The fold over the points that the new one cannot affect, and the time from which it continues.
     from: FoldState,
+    from_ms: i64,
     time_ms: i64,
-    booked: Vec<(i64, Totals)>,
+    replaced: Option<PendingPoint>,
 }
 
 impl Bookings<'_> {
     /// Returns the ended windows in which the new point has changed what another one books.
     pub(crate) fn changes(self, series: &Series) -> Option<Revision> {
-        let Self { fold, from, time_ms, booked } = self;
-        let now = fold.booked(series, from, time_ms);
-        let changed = booked.iter().zip(&now).filter(|((_, old), (_, new))| !old.books_as(new)).map(|(old, _)| old.0);
-        let next = now.iter().map(|(at_ms, _)| *at_ms).find(|at_ms| *at_ms > time_ms);
-        let widen = |(first_ms, last_ms): (i64, i64), at_ms: i64| (first_ms.min(at_ms), last_ms.max(at_ms));
-        let (first_ms, last_ms) = changed.chain(next).fold((time_ms, time_ms), widen);
+        let Self { fold, from, from_ms, time_ms, replaced } = self;
+        let points = || series.points(fold.definition, from_ms);
+        let old_points = points().filter_map(|point| if point.time_ms == time_ms { replaced } else { Some(point) });
+        let (mut old_steps, mut new_steps) = (steps_of(old_points), steps_of(points()));
+        let (mut old, mut new) = (from.clone(), from);
+        let (mut first_ms, mut last_ms, mut later) = (time_ms, time_ms, 0);
+        while let Some(point) = fold.book_next(series, &mut new, &mut new_steps, time_ms) {
+            fold.book_next(series, &mut old, &mut old_steps, time_ms);
+            later += usize::from(point.time_ms > time_ms);
+            if later > WARM_UP_POINTS {
+                break;
+            }
+            if point.value.is_none() {
+                continue;
+            }
+            let is_next = point.time_ms > time_ms && last_ms == time_ms;
+            if is_next || !old.subtotal.totals.books_as(&new.subtotal.totals) {
+                (first_ms, last_ms) = (first_ms.min(point.time_ms), last_ms.max(point.time_ms));
+            }
+            // From equal states, the same points book the same.
+            if later > 0 && old == new {
+                break;
+            }
+        }
         series.announced_between(fold.definition, fold.definition.starts_around(first_ms - 1).0, last_ms)
     }
 }
@@ -111,25 +131,34 @@ impl<'a> Fold<'a> {
             series.announced_between(definition, first_ms, own_ms - 1).map(drop)
         };
         reaches_on().or_else(reaches_back)?;
-        let (from, _) = self.resume_before(series, time_ms);
-        Some(Bookings { fold: self, booked: self.booked(series, from.clone(), time_ms), from, time_ms })
+        let (mut from, _) = self.resume_before(series, time_ms);
+        let mut from_ms = from.folded_ms;
+        let is_unaffected = |(_, ahead): &Step| ahead.is_some_and(|ahead| ahead.time_ms < time_ms);
+        for step in self.steps(series, from_ms).take_while(is_unaffected) {
+            from.subtotal.totals = Totals::default();
+            self.apply(series, &mut from, step);
+            from_ms = step.0.time_ms + 1;
+        }
+        let replaced = series.points(definition, time_ms).next().filter(|point| point.time_ms == time_ms);
+        Some(Bookings { fold: self, from, from_ms, time_ms, replaced })
     }
 
-    /// What the readings around `time_ms` book, without the one at that time.
-    fn booked(self, series: &Series, mut state: FoldState, time_ms: i64) -> Vec<(i64, Totals)> {
-        let (mut booked, mut later) = (Vec::new(), 0);
-        for step @ (point, _) in self.steps(series, state.folded_ms) {
-            later += usize::from(point.time_ms > time_ms);
-            if later > WARM_UP_POINTS {
-                break;
-            }
+    /// Folds up to the next point that is not at `time_ms`, and returns it. The totals are then those that it has booked.
+    fn book_next(
+        self,
+        series: &Series,
+        state: &mut FoldState,
+        steps: &mut impl Iterator<Item = Step>,
+        time_ms: i64,
+    ) -> Option<PendingPoint> {
+        for step @ (point, _) in steps {
             state.subtotal.totals = Totals::default();
-            self.apply(series, &mut state, step);
-            if point.time_ms != time_ms && point.value.is_some() {
-                booked.push((point.time_ms, state.subtotal.totals.clone()));
+            self.apply(series, state, step);
+            if point.time_ms != time_ms {
+                return Some(point);
             }
         }
-        booked
+        None
     }
 
     /// What is unusual about the pending point at `time_ms`, and about the one before if this point changes its verdict.
