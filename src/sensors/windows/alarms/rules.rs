@@ -45,6 +45,8 @@ pub enum SignOfLife {
 pub struct Rule {
     pub name: Arc<str>,
     pub kind: Kind,
+    /// The bit of the rule's index.
+    pub(super) bit: u64,
     pub(super) metrics: Option<Vec<String>>,
     /// The metrics that the conditions read as `latest`, in order.
     pub latest_metrics: Vec<String>,
@@ -146,7 +148,7 @@ impl Rule {
 /// The compiled `[[alarm]]` tables.
 #[derive(Clone, Debug, Default)]
 pub struct Alarms {
-    rules: Arc<[Rule]>,
+    pub(super) rules: Arc<[Rule]>,
     /// Whether some rule watches whole devices.
     has_device_rule: bool,
     /// Whether one of those is a `silent` rule.
@@ -169,8 +171,8 @@ pub struct Alarms {
     pub(crate) keeps_open_alarms: bool,
     longest_wait_ms: i64,
     pub(crate) has_max_age: bool,
-    /// Whether some rule has `only`.
-    pub(crate) has_filters: bool,
+    /// The number of rules with `only`.
+    pub(crate) filters: usize,
     /// Whether some rule has another `sign_of_life` than the default.
     pub(crate) has_other_signs: bool,
     /// A longer gap in log time is an outage for some rule. `None` if no rule waits for log time.
@@ -187,7 +189,7 @@ impl Alarms {
     }
 
     pub(super) fn new(
-        rules: Vec<Rule>,
+        mut rules: Vec<Rule>,
         labels: Vec<String>,
         metrics: Option<BTreeSet<String>>,
         retention_ms: Option<i64>,
@@ -196,8 +198,9 @@ impl Alarms {
         let has_device_rule = rules.iter().any(|rule| rule.watches(None));
         let has_device_silence = rules.iter().any(|rule| rule.watches(None) && rule.kind == Kind::Silence);
         let mut readers = BTreeMap::<_, u64>::new();
-        for (index, rule) in (0..u64::BITS).zip(&rules) {
-            rule.latest_metrics.iter().for_each(|metric| *readers.entry(metric.clone()).or_default() |= 1 << index);
+        for (index, rule) in (0..u64::BITS).zip(&mut rules) {
+            rule.bit = 1 << index;
+            rule.latest_metrics.iter().for_each(|metric| *readers.entry(metric.clone()).or_default() |= rule.bit);
         }
         let on_series = rules.iter().filter(|rule| !rule.watches(None));
         let watched_metrics =
@@ -208,7 +211,7 @@ impl Alarms {
             longest_wait_ms: rules.iter().flat_map(Rule::waits_ms).max().unwrap_or(0),
             has_other_signs: rules.iter().any(|rule| rule.sign_of_life != SignOfLife::NewReading),
             has_max_age: rules.iter().any(Rule::has_max_age),
-            has_filters: rules.iter().any(Rule::has_filter),
+            filters: rules.iter().filter(|rule| rule.has_filter()).count(),
             rules: rules.into(),
             has_device_rule,
             has_device_silence,

@@ -130,6 +130,7 @@ impl AlarmSection {
         let rule = Rule {
             name: self.name.as_str().into(),
             kind: Kind::Silence,
+            bit: 0,
             metrics: self.metrics.clone(),
             latest_metrics: Vec::new(),
             awaited_metrics: Vec::new(),

@@ -13,6 +13,7 @@ use super::event::Event;
 use super::latest::{Gap, Latest, Pace};
 use super::order::{Disorder, Followed, Heard};
 use super::rules::{Alarms, Kind, Rule, SignOfLife};
+use super::selection::Selection;
 
 /// Names a series, or without a metric a device. Subjects with equal deadlines go in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,6 +44,7 @@ pub(crate) struct Subject {
     pub(crate) latest: Option<Box<Latest>>,
     pub(crate) expired: Option<Box<Expired>>,
     pub(crate) labels: Box<[u8]>,
+    pub(crate) selection: Selection,
     /// The number of alarms that were raised.
     pub(crate) raises: u64,
     /// The open alarms and running durations, in order of name.

@@ -175,7 +175,11 @@ impl<O: Observer> Watch<'_, O> {
     /// Whether `only` keeps a closed alarm from being judged. If it is false, it also ends the duration.
     #[inline]
     fn skips(&mut self, rule: &Rule, labels: &[u8]) -> bool {
-        let is_selected = self.subject.is_selected(self.key, self.alarms, rule, labels);
+        if !rule.has_filter() {
+            return false;
+        }
+        let is_selected =
+            self.subject.selection.get(self.alarms, rule, labels).or_else(|| self.evaluate_only(rule, labels));
         if is_selected == Some(true) || self.subject.is_open(rule) {
             return false;
         }
@@ -184,6 +188,13 @@ impl<O: Observer> Watch<'_, O> {
         }
         self.observer.note(rule, "does not apply, because of its key \"only\"");
         true
+    }
+
+    /// Evaluates `only`, and remembers the result.
+    fn evaluate_only(&mut self, rule: &Rule, labels: &[u8]) -> Option<bool> {
+        let is_selected = self.subject.is_selected(self.key, self.alarms, rule, labels)?;
+        self.subject.selection.set(self.alarms, rule, labels, is_selected);
+        Some(is_selected)
     }
 
     /// Applies the rules that differ from `before` to the value and the labels that the subject holds at log time `now_ms`.

@@ -9,8 +9,8 @@ use hotspare_types::bytes::{Reader, write_bytes, write_f64, write_signed, write_
 use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
 use crate::aggregates::Point;
 use crate::alarms::{
-    Alarm, Behind, Disorder, Exclusion, Expired, Followed, Gap, Held, Kind, Latest, Mark, Pace, Raised, Signs, Subject,
-    SubjectKey,
+    Alarm, Behind, Disorder, Exclusion, Expired, Followed, Gap, Held, Kind, Latest, Mark, Pace, Raised, Selection,
+    Signs, Subject, SubjectKey,
 };
 
 /// Event times are far closer to 1970, so sums with durations cannot overflow.
@@ -310,6 +310,7 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
         latest,
         expired,
         labels,
+        selection: Selection::default(),
         raises,
         alarms,
     })
@@ -347,6 +348,7 @@ mod tests {
             latest: None,
             expired: None,
             labels: b"n".as_slice().into(),
+            selection: Selection::default(),
             raises: 1,
             alarms: vec![Alarm { rule: "a".into(), kind: Kind::Windows(1), since_ms: 2, raised, pace: None }],
         }

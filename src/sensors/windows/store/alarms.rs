@@ -302,7 +302,7 @@ impl AlarmRunner<'_> {
         let mut order = Order::Next;
         self.watch(id, |watch| {
             order = heard.order(watch.subject.followed, &mut watch.subject.disorder, key.metric.is_none());
-            keeps_timer &= !watch.alarms.has_filters || *watch.subject.labels == *heard.reading.labels;
+            keeps_timer &= watch.alarms.filters == 0 || *watch.subject.labels == *heard.reading.labels;
             watch.hear(heard, order);
             keeps_timer &= watch.subject.alarms.is_empty();
         });
