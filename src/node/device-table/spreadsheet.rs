@@ -6,14 +6,24 @@ pub fn is_digits(text: &str) -> bool {
 
 /// The digits before the decimal mark, if they are plain or in groups of three.
 fn ungrouped(whole: &str) -> Option<String> {
-    let groups: Vec<_> = whole.split(['.', ',', ' ', '\'', '’', '\u{a0}', '\u{202f}']).collect();
-    let (first, rest) = groups.split_first()?;
-    let is_grouped = first.len() <= 3 && !first.starts_with('0') && rest.iter().all(|group| group.len() == 3);
-    (groups.iter().copied().all(is_digits) && (rest.is_empty() || is_grouped)).then(|| groups.concat())
+    let groups = || whole.split(['.', ',', ' ', '\'', '’', '\u{a0}', '\u{202f}']);
+    let first = groups().next()?;
+    let is_grouped = || first.len() <= 3 && !first.starts_with('0') && groups().skip(1).all(|group| group.len() == 3);
+    ((first == whole || is_grouped()) && groups().all(is_digits)).then(|| groups().collect())
+}
+
+/// Whether the cell is a short number in JSON's notation, without an exponent. Most numbers are.
+fn is_plain(cell: &str) -> bool {
+    let unsigned = cell.strip_prefix('-').unwrap_or(cell);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, "0"));
+    cell.len() <= 32 && is_digits(whole) && is_digits(fraction) && (whole == "0" || !whole.starts_with('0'))
 }
 
 /// Converts a number with this decimal mark to JSON's notation.
 pub fn number(cell: &str, mark: char) -> Option<String> {
+    if mark == '.' && is_plain(cell) {
+        return Some(cell.to_owned());
+    }
     let bracketed = cell.strip_prefix('(').and_then(|cell| cell.strip_suffix(')'));
     let negative = bracketed.or(cell.strip_prefix(['-', '−'])).or(cell.strip_suffix('-'));
     let (sign, unsigned) = negative.map_or(("", cell.trim_start_matches('+')), |unsigned| ("-", unsigned));
@@ -27,7 +37,7 @@ pub fn number(cell: &str, mark: char) -> Option<String> {
 }
 
 pub fn is_number(cell: &str) -> bool {
-    number(cell, '.').or_else(|| number(cell, ',')).is_some()
+    is_plain(cell) || number(cell, '.').or_else(|| number(cell, ',')).is_some()
 }
 
 /// The decimal mark of the first cell that can have only one.

@@ -3,11 +3,14 @@
 //! A file holds Kafka records as JSON Lines, bare payloads, or a CSV table.
 
 mod cells;
+mod column;
+mod lines;
 mod payloads;
 mod records;
 mod rows;
 mod table;
 mod target;
+mod template;
 #[cfg(test)]
 mod tests;
 
@@ -94,10 +97,13 @@ impl<R: BufRead + Seek> SampleFile<'_, R> {
         if !is_json && input.is_none_or(|input| matches!(input.format, Format::Json | Format::Csv)) {
             let is_time = &|cell: &str| cells::is_time(cell) || target.is_some_and(|target| target.may_read_time(cell));
             if let Some(delimiter) = table::delimiter_of(&head, is_time) {
-                let table = Sheet::read(content, delimiter, is_time).map_err(invalid)?;
+                let mut table = Sheet::read(content, delimiter, is_time).map_err(invalid)?;
                 let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-                let rows::Records { records, notes } = rows::convert(table, target, &stem).map_err(invalid)?;
-                records.into_iter().try_for_each(|(key, value)| emit(key.map(String::into_bytes), value))?;
+                let rows::Records { records, notes } = rows::convert(&mut table, target, &stem).map_err(invalid)?;
+                for record in records {
+                    let (key, value) = record.map_err(invalid)?;
+                    emit(key.map(String::into_bytes), value)?;
+                }
                 return Ok(Layout { name: TABLE, has_metadata: false, notes });
             }
             let is_named_csv = path.extension().is_some_and(|it| it.eq_ignore_ascii_case("csv"));

@@ -47,8 +47,12 @@ pub(super) struct DateCell<'a> {
 
 impl<'a> DateCell<'a> {
     pub(super) fn of(cell: &'a str) -> Option<Self> {
+        if !matches!(cell.bytes().position(|byte| !byte.is_ascii_digit()), Some(1 | 2 | 4)) {
+            return None;
+        }
         let (date, time) = cell.split_once([' ', 'T', 't']).unwrap_or((cell, ""));
-        let numbers: [&str; 3] = Vec::from_iter(date.trim_end_matches(',').split(['-', '/', '.'])).try_into().ok()?;
+        let mut parts = date.trim_end_matches(',').splitn(3, ['-', '/', '.']);
+        let numbers = [parts.next()?, parts.next()?, parts.next()?];
         let fits = matches!(numbers.map(str::len), [4, 1 | 2, 1 | 2] | [1 | 2, 1 | 2, 2 | 4]);
         let is_date = fits && numbers.into_iter().all(is_digits) && !time.contains([';', '\t', '|']);
         is_date.then_some(Self { numbers, has_dots: date.contains('.'), time: time.trim() })

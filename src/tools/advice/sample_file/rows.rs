@@ -10,17 +10,20 @@ use jiff::tz::TimeZone;
 use serde_json::Value;
 
 use super::cells::{DateCell, is_date, is_epoch};
-use super::table::{LineError, NO_TIMES, Sheet};
+use super::lines::LineError;
+use super::table::{NO_TIMES, Sheet};
 use super::target::Target;
+use super::template::{Slot, Template};
 use crate::shape::{Shape, put_value};
 
 const TIME_NAMES: [&str; 5] = ["ts", "timestamp", "datetime", "date", "time"];
 const DEVICE_NAMES: [&str; 4] = ["device_id", "device", "sensor_id", "sensor"];
 
-#[derive(Default)]
-pub(super) struct Records {
-    /// The key and the value of each record.
-    pub(super) records: Vec<(Option<String>, Vec<u8>)>,
+/// The key and the value of a record.
+type Record = (Option<String>, Vec<u8>);
+
+pub(super) struct Records<'a> {
+    pub(super) records: Box<dyn Iterator<Item = Result<Record, LineError>> + 'a>,
     pub(super) notes: Vec<String>,
 }
 
@@ -34,64 +37,71 @@ struct Columns {
 }
 
 /// Without settings, returns CSV lines with their header. A table without a device column is the device `file_name`.
-pub(super) fn convert(mut table: Sheet, target: Option<Target<'_>>, file_name: &str) -> Result<Records, LineError> {
+pub(super) fn convert<'a>(
+    table: &'a mut Sheet,
+    target: Option<Target<'_>>,
+    file_name: &'a str,
+) -> Result<Records<'a>, LineError> {
     let input = target.map(|target| target.input);
     let csv = input.filter(|input| input.format == Format::Csv).map(|input| input.csv.clone().unwrap_or_default());
     let delimiter = csv.as_ref().map_or(table.delimiter, |csv| csv.delimiter.bytes().next().unwrap_or(b','));
     let names = csv.as_ref().map(|csv| csv.columns.clone()).unwrap_or_default();
     if !names.is_empty() && names.iter().all(|name| table.named(name).is_none()) {
-        table.width = table.width.max(names.len());
-        table.rows.iter_mut().for_each(|row| row.cells.resize(table.width, String::new()));
+        table.widen(names.len());
         table.header = Some(names.clone());
     }
     let json = target.filter(|_| csv.is_none());
-    let columns = Columns::find(&mut table, target, json.is_some())?;
+    let columns = Columns::find(table, target, json.is_some())?;
     let default_mark = match csv.as_ref().filter(|_| delimiter == table.delimiter) {
         Some(csv) => Some(if csv.decimal_comma { ',' } else { '.' }),
         // Spreadsheets write semicolons where the decimal mark is a comma.
         None => (table.delimiter != b';').then_some('.'),
     };
-    let numeric = columns.with_any_number(&table, input);
+    let numeric = columns.with_any_number(table, input);
     let mark = table.normalize_numbers(&numeric, default_mark)?;
-    let mut out = Records::default();
+    let mut notes = Vec::new();
     if let Some(first) = table.skipped.first() {
-        out.notes.push(format!("Rows without a time were skipped: {}, first at line {first}", table.skipped.len()));
+        notes.push(format!("Rows without a time were skipped: {}, first at line {first}", table.skipped.len()));
     }
     if let Some((from, to)) = &table.converted {
-        out.notes.push(format!(
+        notes.push(format!(
             "Cells such as {from:?} were converted to {to}; nodes do not convert the records of a topic"
         ));
     }
     if let Some(target) = json {
-        return write_json(&table, &columns, target, file_name, out);
+        return write_json(table, &columns, target, file_name, notes);
     }
     // A separator at the end of a line gives a column without a name.
     let position = |name: &String| {
-        if name.is_empty() { Ok(None) } else { column_for(&table, name, "input.csv.columns").map(Some) }
+        if name.is_empty() { Ok(None) } else { column_for(table, name, "input.csv.columns").map(Some) }
     };
     let order: Vec<_> = match names.is_empty() {
-        true => (0..table.width).map(Some).collect(),
+        true => (0..table.width()).map(Some).collect(),
         false => names.iter().map(position).collect::<Result<_, _>>()?,
     };
     // Without settings, the lines keep their decimal commas, so that the proposal also fits a topic with such lines.
     let has_commas = csv.as_ref().map_or(mark == Some(','), |csv| csv.decimal_comma);
-    for row in table.rows.iter_mut().filter(|_| has_commas) {
-        let numbers = row.cells.iter_mut().enumerate().filter(|(at, cell)| numeric.contains(at) && is_number(cell));
-        numbers.for_each(|(_, cell)| *cell = cell.replace('.', ","));
+    for &index in numeric.iter().filter(|_| has_commas) {
+        let cells = table.columns[index].cells();
+        table.columns[index] =
+            cells.map(|cell| if is_number(cell) { cell.replace('.', ",") } else { cell.to_owned() }).collect();
     }
-    let repeated_header = table.header.as_ref().filter(|_| csv.is_some_and(|csv| csv.header));
-    for cells in table.header.iter().filter(|_| input.is_none()).chain(table.rows.iter().map(|row| &row.cells)) {
+    let table = &*table;
+    let header = table.header.as_ref().map(|names| Vec::from_iter(names.iter().map(String::as_str)));
+    let repeated_header = header.clone().filter(|_| csv.is_some_and(|csv| csv.header));
+    let lines = header.filter(|_| input.is_none()).into_iter().chain(table.rows().map(|(_, cells)| cells));
+    let records = lines.map(move |cells| {
         let mut writer = csv::WriterBuilder::new().delimiter(delimiter).buffer_capacity(256).from_writer(Vec::new());
-        for cells in repeated_header.into_iter().chain([cells]) {
+        for cells in repeated_header.iter().chain([&cells]) {
             writer
-                .write_record(order.iter().map(|index| index.map_or("", |index| &cells[index])))
+                .write_record(order.iter().map(|index| index.map_or("", |index| cells[index])))
                 .map_err(|error| (1, error.to_string()))?;
         }
         let mut line = writer.into_inner().unwrap_or_default();
         line.pop();
-        out.records.push((columns.devices.is_empty().then(|| file_name.to_owned()), line));
-    }
-    Ok(out)
+        Ok((columns.devices.is_empty().then(|| file_name.to_owned()), line))
+    });
+    Ok(Records { records: Box::new(records), notes })
 }
 
 fn column_for(table: &Sheet, name: &str, setting: &str) -> Result<usize, LineError> {
@@ -113,7 +123,7 @@ fn ambiguous(table: &Sheet, columns: &[usize], role: &str, name: &str) -> LineEr
     let columns = Vec::from_iter(columns.iter().map(describe)).join(" or ");
     let repair = format!("Name that column {name:?} in a header, or set the pointer of input.{role}");
     (
-        table.rows.first().map_or(1, |row| row.line),
+        table.lines.first().copied().unwrap_or(1),
         format!("the {role} is ambiguous: it may be column {columns}. {repair}"),
     )
 }
@@ -154,7 +164,7 @@ impl Columns {
         let time = has_column.then(|| Self::find_time(table, target, must_be_unique)).transpose()?;
         let configured = input.and_then(|input| input.device.pointer.as_deref()).map(name_of);
         let device = configured.as_deref().into_iter().chain(DEVICE_NAMES).find_map(|name| table.named(name));
-        let is_value = |cell: &str| is_number(cell) || ["true", "false"].contains(&cell.to_lowercase().as_str());
+        let is_value = |cell: &str| is_number(cell) || flag(cell).is_some();
         let mut numbers = table.columns_of(is_value);
         numbers.retain(|index| Some(*index) != time && Some(*index) != device);
         let is_time = |cell: &str| is_date(cell) || target.is_some_and(|it| it.may_read_time(cell));
@@ -171,7 +181,7 @@ impl Columns {
     fn with_any_number(&self, table: &Sheet, input: Option<&InputSection>) -> Vec<usize> {
         let values = input.and_then(|input| self.values(table, input).ok()).unwrap_or_default();
         let is_device = |index: usize| self.devices.contains(&index) && values.iter().all(|it| it.1 != Some(index));
-        (0..table.width)
+        (0..table.width())
             .filter(|&index| Some(index) != self.time && !is_device(index) && table.column(index).any(is_number))
             .collect()
     }
@@ -198,15 +208,19 @@ impl Columns {
     }
 }
 
+fn flag(cell: &str) -> Option<bool> {
+    [("true", true), ("false", false)].into_iter().find(|(word, _)| cell.eq_ignore_ascii_case(word)).map(|it| it.1)
+}
+
 fn json_of(cell: &str) -> Value {
-    match cell.to_lowercase().as_str() {
-        "" => Value::Null,
-        flag @ ("true" | "false") => Value::Bool(flag == "true"),
+    match flag(cell) {
+        Some(flag) => Value::Bool(flag),
+        None if cell.is_empty() => Value::Null,
         // serde_json's own parser may round the last digit wrongly.
-        _ if cell.parse::<serde_json::Number>().is_ok() => {
+        None if cell.parse::<serde_json::Number>().is_ok() => {
             cell.parse::<i64>().map_or_else(|_| cell.parse::<f64>().ok().into(), Value::from)
         }
-        _ => cell.into(),
+        None => cell.into(),
     }
 }
 
@@ -235,16 +249,16 @@ fn hex_columns(table: &Sheet) -> Vec<usize> {
         table.column(*index).all(|cell| cell.bytes().all(|byte| byte.is_ascii_hexdigit()))
             && !table.column(*index).all(is_number)
     };
-    (0..table.width).filter(is_hex).collect()
+    (0..table.width()).filter(is_hex).collect()
 }
 
-fn write_json(
-    table: &Sheet,
+fn write_json<'a>(
+    table: &'a Sheet,
     columns: &Columns,
     target: Target<'_>,
-    file_name: &str,
-    mut out: Records,
-) -> Result<Records, LineError> {
+    file_name: &'a str,
+    mut notes: Vec<String>,
+) -> Result<Records<'a>, LineError> {
     let input = target.input;
     let layout = target.layout();
     let shape = Shape::of(&layout).map_err(|error| {
@@ -266,7 +280,7 @@ fn write_json(
     if devices.len() > 1 {
         devices.retain(|index| fields.iter().all(|(.., column)| column != index));
     }
-    out.notes.push(match devices[..] {
+    notes.push(match devices[..] {
         _ if target.has_computed_device() => "The device is computed from the columns".to_owned(),
         [] => format!("The device is {file_name:?}, the name of the file"),
         [index] => format!("The device is column {}", index + 1),
@@ -276,7 +290,7 @@ fn write_json(
     let keeps_times = input.time.format.is_some() || input.time.local;
     let mut times = columns.time.filter(|_| !keeps_times).into_iter().flat_map(|index| table.column(index));
     if input.time.zone.is_none() && times.any(|it| !is_epoch(it) && it.parse::<Timestamp>().is_err()) {
-        out.notes.push("Times without an offset are UTC, because input.time.zone is not set".to_owned());
+        notes.push("Times without an offset are UTC, because input.time.zone is not set".to_owned());
     }
     let members =
         input.value.iter().find(|value| value.members).map(|value| value.pointer.as_deref().unwrap_or("/value"));
@@ -289,41 +303,43 @@ fn write_json(
     let is_moved =
         |index, name: &str| fields.iter().any(|(_, pointer, column)| *column == index && pointer[1..] != *name);
     others.retain(|(index, name)| members.is_some() || !is_moved(*index, name));
-    let hex = hex_columns(table);
-    let mut previous = BTreeMap::new();
-    for row in &table.rows {
-        let name = devices.first().map_or(file_name, |index| &row.cells[*index]);
-        let device = if name.contains('/') { name.to_owned() } else { shape.device(name) };
-        let cell = |index: usize| match row.cells[index].as_str() {
-            text if hex.contains(&index) && !text.is_empty() => text.into(),
-            text => json_of(text),
-        };
-        let mut time = columns.time.map_or(String::new(), |index| row.cells[index].clone());
-        if keeps_times || columns.time.is_none() {
-            time = Value::from(time).to_string();
-        } else if !is_epoch(&time) {
-            let previous_ms = previous.entry(name).or_insert(i64::MIN);
-            *previous_ms =
-                time_ms(&time, &zone, *previous_ms).map_err(|error| (row.line, format!("{time:?}: {error}")))?;
-            time = shape.time(*previous_ms);
-        }
-        let mut text = Vec::new();
-        shape.write(&mut text, &Value::from(device.as_str()).to_string(), &time, |_, text| text.extend(b"null"));
-        let mut document: Value = serde_json::from_slice(&text).map_err(|error| (row.line, error.to_string()))?;
-        if let Some(Value::Object(object)) = document.pointer_mut(&format!("{body}{}", members.unwrap_or_default())) {
-            object.retain(|name, _| members.is_none() && !values.is_empty() || name != "value");
-            object.extend(others.iter().map(|(index, name)| ((*name).to_owned(), cell(*index))));
-        }
-        for (pointer, column) in &values {
-            if let Some((value, index)) = document.pointer_mut(&format!("{body}{pointer}")).zip(*column) {
-                *value = cell(index);
-            }
-        }
-        for (parent, pointer, index) in &fields {
-            // A field that is already there keeps its content.
-            document.pointer_mut(parent).map(|parent| put_value(parent, pointer, cell(*index)));
-        }
-        out.records.push((Some(device), document.to_string().into_bytes()));
+    let mut document = Template::document(&shape);
+    if let Some(Value::Object(object)) = document.pointer_mut(&format!("{body}{}", members.unwrap_or_default())) {
+        object.retain(|name, _| members.is_none() && !values.is_empty() || name != "value");
+        object.extend(others.iter().map(|(index, name)| ((*name).to_owned(), Slot::Cell(*index).marker())));
     }
-    Ok(out)
+    for (pointer, column) in &values {
+        if let Some((value, index)) = document.pointer_mut(&format!("{body}{pointer}")).zip(*column) {
+            *value = Slot::Cell(index).marker();
+        }
+    }
+    for (parent, pointer, index) in &fields {
+        // A field that is already there keeps its content.
+        document.pointer_mut(parent).map(|parent| put_value(parent, pointer, Slot::Cell(*index).marker()));
+    }
+    let template = Template::of(&document);
+    let (hex, time_column) = (hex_columns(table), columns.time);
+    let mut previous = BTreeMap::new();
+    let records = table.rows().map(move |(line, cells)| {
+        let name = devices.first().map_or(file_name, |index| cells[*index]);
+        let device = if name.contains('/') { name.to_owned() } else { shape.device(name) };
+        let time = time_column.map_or("", |index| cells[index]);
+        let time = if keeps_times || time_column.is_none() {
+            Ok(Value::from(time))
+        } else if is_epoch(time) {
+            time.parse()
+        } else {
+            let previous_ms = previous.entry(name).or_insert(i64::MIN);
+            *previous_ms = time_ms(time, &zone, *previous_ms).map_err(|error| (line, format!("{time:?}: {error}")))?;
+            shape.time(*previous_ms).parse()
+        };
+        let text = template.fill(|slot| match slot {
+            Slot::Device => Ok(device.as_str().into()),
+            Slot::Time => time.as_ref().cloned().map_err(|error| (line, error.to_string())),
+            Slot::Cell(index) if hex.contains(&index) && !cells[index].is_empty() => Ok(cells[index].into()),
+            Slot::Cell(index) => Ok(cells.get(index).map_or(Value::Null, |cell| json_of(cell))),
+        })?;
+        Ok((Some(device), text))
+    });
+    Ok(Records { records: Box::new(records), notes })
 }
