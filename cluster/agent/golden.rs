@@ -205,7 +205,8 @@ fn operations() -> Vec<OperationKind> {
         OperationKind::RestartInput { which: which.clone(), from: InputPosition::Start },
         OperationKind::ResetDevice { device: "meter-7".into(), time: Some(WallTime(0)) },
         OperationKind::ResetLogTime,
-        OperationKind::ForgetDevice { device: "meter-7".into() },
+        OperationKind::ForgetDevice { device: "meter-7".into(), others: Vec::new() },
+        OperationKind::ForgetDevice { device: "meter-7".into(), others: vec!["meter-8".into()] },
         OperationKind::ReleaseDevices {
             moves: vec![DeviceMove {
                 from: PartitionId(1),

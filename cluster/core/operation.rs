@@ -126,8 +126,13 @@ pub enum OperationKind {
     },
     /// Sets log time back to the real time in each partition where it is ahead.
     ResetLogTime,
-    /// Clears the alarms of a scrapped device, publishes its open windows and removes its state.
-    ForgetDevice { device: String },
+    /// Clears the alarms of scrapped devices, publishes their open windows and removes their state.
+    ForgetDevice {
+        device: String,
+        /// The other devices, if there are several.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        others: Vec<String>,
+    },
     /// Releases devices from their old partitions after a topic has grown. Only the Raft leader requests it.
     ReleaseDevices {
         /// Empty once the operation has ended.
@@ -169,6 +174,13 @@ impl OperationKind {
             self,
             Self::Configure { .. } | Self::ResetDevice { .. } | Self::ResetLogTime | Self::AdoptPartitions { .. }
         )
+    }
+
+    /// The devices of `forget-device`. Empty for other operations.
+    #[must_use]
+    pub fn forgotten_devices(&self) -> Vec<String> {
+        let Self::ForgetDevice { device, others } = self else { return Vec::new() };
+        std::iter::once(device).chain(others).cloned().collect()
     }
 
     /// The operation without the arguments that concern only other partitions.

@@ -68,7 +68,9 @@ pub fn draw(seed: u64, shape: Shape) -> Vec<(Duration, Deed)> {
     }
     let mut dice = Dice::new(seed, 79);
     for _ in 0..dice.below(3) {
-        let kind = OperationKind::ForgetDevice { device: format!("d{}", dice.below(6)) };
+        let first = dice.below(6);
+        let others = (first + 1..first + seed % 3 + 1).map(|number| format!("d{number}")).collect();
+        let kind = OperationKind::ForgetDevice { device: format!("d{first}"), others };
         drawn.push((dice.time(STORM_BEGIN, STORM_END), Deed::Ask(host(&mut dice, shape), kind)));
     }
     drawn.sort_by_key(|(at, _)| *at);

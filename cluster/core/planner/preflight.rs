@@ -59,8 +59,10 @@ pub fn preflight(survey: &Survey<'_>, state: &State, kind: &OperationKind) -> Re
         OperationKind::ResetLogTime => {
             exclusive_tasks(state, "partitions whose log time is ahead reset it to the current time")
         }
-        OperationKind::ForgetDevice { device } => {
-            let detail = format!("the alarms of {device:?} are cleared, and its open windows are published as final");
+        OperationKind::ForgetDevice { device, others } => {
+            let devices =
+                if others.is_empty() { format!("{device:?}") } else { format!("{} devices", others.len() + 1) };
+            let detail = format!("the alarms of {devices} are cleared, and the open windows are published as final");
             tasks(state, &Vec::from_iter(state.partitions.keys().copied()), &detail)
         }
         OperationKind::ReleaseDevices { moves } => {

@@ -3,7 +3,7 @@
 //!
 //! To add an operation, define its type, implement [`Request`] and add the type to the `operations!` list.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::num::ParseIntError;
 
@@ -298,20 +298,39 @@ impl Request for ResetDevice {
     }
 }
 
-/// Forget a scrapped device: clear its alarms, publish its open windows and remove its state.
+/// Forget scrapped devices: clear their alarms, publish their open windows and remove their state.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema, clap::Args)]
 pub struct ForgetDevice {
-    /// Name of the device, as in the outputs.
-    pub device: String,
+    /// Name of a device, as in the outputs.
+    #[arg(required = true)]
+    pub device: Option<String>,
+    /// Names of further devices. One request can have 1000 devices.
+    #[serde(default)]
+    pub devices: Vec<String>,
 }
+
+const FORGOTTEN_DEVICES_MAX: usize = 1000;
+/// An older node would forget only the first device of a list.
+const DEVICE_LIST_LEVEL: u32 = 10;
 
 impl Request for ForgetDevice {
     const PATH: &str = "/v1/forget-device";
     const ROLE: TokenRole = TokenRole::Admin;
 
-    fn resolve(self, _: &View) -> Result<OperationKind, String> {
-        check_length("device", &self.device)?;
-        Ok(OperationKind::ForgetDevice { device: self.device })
+    fn resolve(self, view: &View) -> Result<OperationKind, String> {
+        let mut devices = BTreeSet::from_iter(self.device.into_iter().chain(self.devices));
+        devices.iter().try_for_each(|device| check_length("device", device))?;
+        let count = devices.len();
+        if count > FORGOTTEN_DEVICES_MAX {
+            return Err(format!("{count} devices are too many. Repair: name {FORGOTTEN_DEVICES_MAX} at a time"));
+        }
+        if count > 1 && view.format_level < DEVICE_LIST_LEVEL {
+            return Err(format!(
+                "a list needs format level {DEVICE_LIST_LEVEL}. Repair: run hotspare upgrade finalize, or name one device at a time"
+            ));
+        }
+        let device = devices.pop_first().ok_or("set \"device\" or \"devices\"")?;
+        Ok(OperationKind::ForgetDevice { device, others: Vec::from_iter(devices) })
     }
 }
 

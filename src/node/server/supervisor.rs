@@ -296,7 +296,7 @@ fn replica_task(
             Operation::ResetDevice(DeviceReset { operation, device, to_ms })
         }
         OperationKind::ResetLogTime => Operation::ResetLogTime,
-        OperationKind::ForgetDevice { device } => Operation::Release(ReleaseRequest::Device(device)),
+        OperationKind::ForgetDevice { .. } => Operation::Release(ReleaseRequest::Devices(kind.forgotten_devices())),
         OperationKind::ReleaseDevices { moves } => Operation::Release(ReleaseRequest::Moves(moves)),
         // The active has no part in other operations.
         _ => return None,

@@ -80,7 +80,7 @@ hotspare state inspect backup
 hotspare state import backup --config new.toml
 hotspare recompute --config corrected.toml --since 2026-03-01T06:00Z --until 2026-03-01T12:00Z --out corrected.jsonl
 hotspare reset-device meter-7 --token-file admin.token
-hotspare forget-device freezer-7 --reason scrapped --token-file admin.token
+hotspare forget-device freezer-7 freezer-8 --reason scrapped --token-file admin.token
 hotspare reset-log-time --token-file admin.token
 hotspare restart-input --all --from start --token-file oncall.token
 hotspare unsafe-recover --config hotspare.toml --lost node-2=2 --lost node-3=3 --reason disks-lost";

@@ -111,9 +111,14 @@ fn describe_partitions(partitions: &[PartitionId]) -> String {
 }
 
 fn operation_lines(Operation { id, kind, by, reason, state, changes, .. }: &Operation, verbose: bool) -> String {
-    let device = if let OperationKind::ForgetDevice { device } = kind { format!(" {device}") } else { String::new() };
+    let devices = kind.forgotten_devices();
+    let (device, details) = match &devices[..] {
+        [] => (String::new(), &changes[..]),
+        [device] => (format!(" {device}"), &changes[..]),
+        several => (format!(" of {} devices", several.len()), several),
+    };
     let line = format!("operation   {id}  {}{device}  by {by}  {}  {reason}", kind.name(), json_name(state));
-    with_details(&line, if verbose { changes } else { &[] })
+    with_details(&line, if verbose { details } else { &[] })
 }
 
 fn device_lines(change: &TableChange, verbose: bool) -> String {

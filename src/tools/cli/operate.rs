@@ -12,7 +12,7 @@ use hotspare_cluster_core::operation::{
     Candidate, Operation, OperationKind, OperationState, PartitionPreflight, Preflight, Step, StepState,
 };
 use hotspare_types::OperationId;
-use hotspare_types::sensors::release::UnknownDevice;
+use hotspare_types::sensors::release::none_forgotten;
 use hotspare_types::units::Timespan;
 use serde_json::{Value, json};
 
@@ -158,18 +158,17 @@ fn watch(
         match reply.and_then(|reply| Ok((reply.document::<Operation>()?, reply))) {
             Ok((operation, reply)) if !operation.is_running() => {
                 print_reply(&reply, args.client.format, out, render)?;
-                if let OperationKind::ForgetDevice { device } = &operation.kind
-                    && operation.steps.iter().all(|step| lacks_device(&operation, step))
-                {
-                    writeln!(
-                        err,
-                        "warning: no partition knows {device:?}{}",
-                        crate::windows::similar_devices(&args.client, device)
-                    )?;
+                match &unknown_devices(&operation)[..] {
+                    [] => {}
+                    [device] => {
+                        let similar = crate::windows::similar_devices(&args.client, device);
+                        writeln!(err, "warning: no partition knows {device:?}{similar}")?;
+                    }
+                    several => writeln!(err, "warning: no partition knows these devices: {several:?}")?,
                 }
                 return Ok(if operation.state == OperationState::Done { Exit::Done } else { Exit::Error });
             }
-            // All partitions take part, although only one has the device.
+            // All partitions take part, although few have a device.
             Ok((Operation { kind: OperationKind::ForgetDevice { .. }, .. }, _)) if begin.elapsed() < LONG_POLL => {}
             Ok((operation, _)) => {
                 let now = progress(&operation);
@@ -195,14 +194,22 @@ fn progress(operation: &Operation) -> String {
     format!("{id}  {}{steps}{detail}", kind.name())
 }
 
-/// Whether a step of `forget-device` had nothing to do.
-fn lacks_device(operation: &Operation, step: &Step) -> bool {
-    let OperationKind::ForgetDevice { device } = &operation.kind else { return false };
-    step.detail == Some(UnknownDevice(device).to_string())
+/// The steps, without those of `forget-device` that had nothing to do.
+fn steps_with_effect(operation: &Operation) -> Vec<&Step> {
+    let nothing = Some(none_forgotten(&operation.kind.forgotten_devices()));
+    operation.steps.iter().filter(|step| step.detail != nothing).collect()
+}
+
+/// The devices of a completed `forget-device` that no step names in its result.
+fn unknown_devices(operation: &Operation) -> Vec<String> {
+    let results = String::from_iter(steps_with_effect(operation).iter().filter_map(|step| step.detail.as_deref()));
+    let mut devices = operation.kind.forgotten_devices();
+    devices.retain(|device| operation.state == OperationState::Done && !results.contains(&format!("{device:?}")));
+    devices
 }
 
 fn render(operation: &Operation) -> String {
-    let steps: Vec<_> = operation.steps.iter().filter(|step| !lacks_device(operation, step)).collect();
+    let steps = steps_with_effect(operation);
     if steps.is_empty() && !operation.steps.is_empty() {
         return format!("{}  nothing was forgotten\n", operation.id);
     }

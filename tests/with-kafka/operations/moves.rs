@@ -69,11 +69,13 @@ fn the_old_partition_releases_a_moved_device_and_an_operator_a_scrapped_one() {
     send_at(&cluster, 2, "mover", later_ms, 1);
     cluster.wait_until("both halves of the window", WITHIN, |cluster| (outputs(cluster) == 2).then_some(()));
 
-    assert_eq!(tokens.run(&cluster, "root", &["forget-device", "dead", "--wait", "90s"]).0, 0);
+    let (code, out, err) = tokens.run(&cluster, "root", &["forget-device", "gone", "dead", "lost", "--wait", "90s"]);
+    assert!(code == 0 && out.contains("\"dead\" was forgotten") && err.contains(r#"["gone", "lost"]"#), "{out}{err}");
     assert_eq!(wait_for_reason(&mut cluster, "forgotten")["device"], "dead");
     assert!(tokens.run(&cluster, "root", &["forget-device", "daed", "--wait", "90s"]).2.contains("no partition knows"));
     let history = tokens.ok(&cluster, 0, &["history", "--kind", "operation"]);
-    assert!(history.contains("release-devices") && history.contains("forget-device dead"), "{history}");
+    assert!(history.contains("release-devices") && history.contains("forget-device daed"), "{history}");
+    assert!(history.contains("forget-device of 3 devices"), "{history}");
     cluster.wait_clean();
     let events = events(&cluster);
     assert!(

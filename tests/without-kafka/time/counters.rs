@@ -193,7 +193,7 @@ fn the_note_on_a_low_total_ends_with_its_repair_or_with_the_key() {
         if forgets {
             partition
                 .active
-                .release(&ReleaseRequest::Device("a".to_owned()), Offset(40), partition.now_ms, 100)
+                .release(&ReleaseRequest::Devices(vec!["a".to_owned()]), Offset(40), partition.now_ms, 100)
                 .unwrap();
             partition.prove();
         } else {

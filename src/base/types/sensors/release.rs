@@ -49,8 +49,8 @@ pub struct DeviceMove {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReleaseRequest {
-    /// A scrapped device.
-    Device(String),
+    /// Scrapped devices.
+    Devices(Vec<String>),
     Moves(Vec<DeviceMove>),
 }
 
@@ -66,3 +66,12 @@ pub struct Released {
 #[derive(Debug, thiserror::Error)]
 #[error("has no device {0:?}")]
 pub struct UnknownDevice<'a>(pub &'a str);
+
+/// The result of `forget-device` in a partition that has none of the devices.
+#[must_use]
+pub fn none_forgotten(devices: &[String]) -> String {
+    match devices {
+        [device] => UnknownDevice(device).to_string(),
+        _ => "has none of the devices".to_owned(),
+    }
+}

@@ -70,6 +70,21 @@ fn the_other_requests_are_sent_as_in_version_0_1_and_accepted() {
 }
 
 #[test]
+fn a_list_of_devices_to_forget_needs_the_format_level_and_has_a_limit() {
+    let forgotten = |body: Value, format_level| {
+        let request = ForgetDevice::deserialize(body).unwrap();
+        request.resolve(&View { format_level, ..View::default() }).map(|kind| kind.forgotten_devices())
+    };
+    assert_eq!(forgotten(json!({"devices": ["b", "a", "b"]}), 10).unwrap(), ["a", "b"]);
+    assert_eq!(forgotten(json!({"device": "a", "devices": ["a"]}), 9).unwrap(), ["a"]);
+    assert!(forgotten(json!({"device": "a", "devices": ["b"]}), 9).unwrap_err().contains("upgrade finalize"));
+    assert!(forgotten(json!({"devices": []}), 10).is_err());
+    let many = |count| json!({"devices": Vec::from_iter((0..count).map(|number| format!("d{number}")))});
+    assert_eq!(forgotten(many(1000), 10).unwrap().len(), 1000);
+    assert!(forgotten(many(1001), 10).unwrap_err().contains("1000 at a time"));
+}
+
+#[test]
 fn preflight_parameters_get_the_types_of_their_fields() {
     for (name, query, fields) in [
         ("switchover", "partition=1&to=2&allow_cold=", json!({"partitions": [1], "to": "2", "allow_cold": true})),

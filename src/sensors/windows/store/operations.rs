@@ -2,7 +2,7 @@
 
 use hotspare_machine::state_machine::{InputWait, MachineOperation, OperationContext, OperationStep};
 use hotspare_types::IncidentKind;
-use hotspare_types::sensors::release::{ReleaseRequest, UnknownDevice};
+use hotspare_types::sensors::release::{ReleaseRequest, none_forgotten};
 
 use super::{SettingsRequest, Store};
 use crate::devices::DeviceTable;
@@ -78,8 +78,12 @@ fn release(
     }
     let total = context.changed + released.count;
     let result = match request {
-        ReleaseRequest::Device(device) if total == 0 => UnknownDevice(device).to_string(),
-        ReleaseRequest::Device(device) => format!("{device:?} was forgotten at input offset {offset}"),
+        ReleaseRequest::Devices(devices) if total == 0 => none_forgotten(devices),
+        ReleaseRequest::Devices(devices) => {
+            let names = Vec::from_iter(store.forgotten_at(devices, offset).iter().map(|device| format!("{device:?}")));
+            let verb = if names.len() == 1 { "was" } else { "were" };
+            format!("{} {verb} forgotten at input offset {offset}", names.join(", "))
+        }
         ReleaseRequest::Moves(_) => format!("{total} series and devices were released at input offset {offset}"),
     };
     Ok(OperationStep::Change { count: released.count, result: Some(result) })

@@ -1,6 +1,6 @@
 //! Removes the series and subjects of devices that have moved or were scrapped. SEMANTICS 10.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hotspare_types::Offset;
 use hotspare_types::sensors::release::{NameHash, ReleaseKind, ReleaseRequest, Released};
@@ -111,9 +111,9 @@ impl Store {
         entries_max: usize,
     ) -> Result<Released, String> {
         let targets: Vec<_> = match request {
-            ReleaseRequest::Device(device) => {
-                let device = NameHash::of(device, None).device;
-                let found = self.find_ids(|name| name.device == device).into_iter();
+            ReleaseRequest::Devices(devices) => {
+                let devices = BTreeSet::from_iter(devices.iter().map(|device| NameHash::of(device, None).device));
+                let found = self.find_ids(|name| devices.contains(&name.device)).into_iter();
                 found.map(|(name, ids)| (name, ReleaseKind::Forgotten, ids)).collect()
             }
             ReleaseRequest::Moves(moves) => {
@@ -136,6 +136,14 @@ impl Store {
             }
         }
         Ok(Released { count, is_done: true })
+    }
+
+    /// Those of the devices that were forgotten just before an input offset.
+    pub(super) fn forgotten_at<'a>(&self, devices: &'a [String], before: Offset) -> Vec<&'a String> {
+        let point = self.point_at(before);
+        let releases = self.releases().keys().filter(|it| it.point == point && it.kind == ReleaseKind::Forgotten);
+        let forgotten = BTreeSet::from_iter(releases.map(|release| release.name.device));
+        devices.iter().filter(|device| forgotten.contains(&NameHash::of(device, None).device)).collect()
     }
 
     /// The recent releases in order, each with its real time.

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use hotspare_machine::batch::Urgency;
 use hotspare_machine::replay::ReplayStage;
-use hotspare_machine::state_machine::{Arrival, StateMachine, Timers};
+use hotspare_machine::state_machine::{
+    Arrival, MachineOperation, OperationContext, OperationStep, StateMachine, Timers,
+};
 use hotspare_types::sensors::release::{DeviceMove, NameHash, ReleaseKind, ReleaseRequest};
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
 use proptest::prelude::*;
@@ -16,7 +18,7 @@ use crate::alarms::AlarmEvent;
 use crate::changelog::Progress;
 use crate::settings::{DeviceReset, Settings};
 use crate::store::engine::replay::AlarmMatch::{Open, Orphaned, Undecided};
-use crate::store::{Batch, Query, QueryKind, Store};
+use crate::store::{Batch, Operation, Query, QueryKind, Store};
 
 const HIGH: &str = "[[alarm]]\nname = 'high'\nmetrics = ['a']\nraise = 'value > 5'\n";
 const OFFLINE: &str = "[[alarm]]\nname = 'offline'\nsilent = '30m'\n";
@@ -276,6 +278,29 @@ fn a_moved_series_loses_its_alarms_first_and_its_window_later_unless_it_has_sent
     assert_eq!(release(ReleaseKind::Series, 0), (String::new(), 0));
     assert_eq!(release(ReleaseKind::Alarms, 1), ("high d cleared moved".to_owned(), 0));
     assert_eq!(release(ReleaseKind::Series, 1), (String::new(), 1));
+    assert_eq!(pair.standby.recompute_digest(), pair.active.digest());
+}
+
+#[test]
+fn a_list_of_devices_is_forgotten_over_several_commits_and_named_in_the_result() {
+    let mut pair = Pair::new(&compiled(HIGH));
+    ["a", "b", "c", "kept"].into_iter().for_each(|device| pair.apply(&reading(device, 1, "9")));
+    pair.commit();
+    let forget = Operation::Release(ReleaseRequest::Devices(["a", "b", "c", "typo"].map(String::from).into()));
+    let mut context =
+        OperationContext { next_input: Offset(4), now_ms: BASE_MS, allows_upgrade: true, entries_max: 1, changed: 0 };
+    let mut cleared = Vec::new();
+    let result = loop {
+        let Ok(OperationStep::Change { count, result }) = forget.step(&mut pair.active, context) else { panic!() };
+        cleared.push(events(&pair.commit()).concat());
+        context.changed += count;
+        if let Some(result) = result {
+            break result;
+        }
+    };
+    cleared.sort();
+    assert_eq!(cleared, ["a", "b", "c"].map(|device| format!("high {device} cleared forgotten")));
+    assert_eq!(result, r#""a", "b", "c" were forgotten at input offset 4"#);
     assert_eq!(pair.standby.recompute_digest(), pair.active.digest());
 }
 
