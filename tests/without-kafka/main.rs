@@ -6,4 +6,5 @@ mod layout;
 mod metrics_page;
 mod replication;
 mod semantics;
+mod terminal;
 mod time;

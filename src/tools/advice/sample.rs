@@ -25,6 +25,7 @@ use hotspare_windows::devices::DeviceTable;
 use hotspare_windows::settings::{Emit, OutputFormat, Settings};
 use hotspare_windows::store::{Batch, Store, StoredSchemas};
 use hotspare_windows::window::is_final;
+use indicatif::ProgressBar;
 
 use self::lookahead::Lookahead;
 use self::source::list;
@@ -34,6 +35,9 @@ use crate::account::Account;
 use crate::device_table;
 use crate::replay::{Commits, Host, Replay};
 use crate::sample_file::{Entry, FileError, TABLE, Target};
+
+/// The progress line gets a new count after this many records.
+const COUNT_STEP: u64 = 1000;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options<'a> {
@@ -45,6 +49,8 @@ pub struct Options<'a> {
     pub devices: Option<&'a Path>,
     /// Writes no other result than the alarm events.
     pub only_alarms: bool,
+    /// It is erased before the results are written.
+    pub progress: Option<&'a ProgressBar>,
 }
 
 /// What a person should know about a run.
@@ -65,7 +71,10 @@ pub struct Report {
 pub fn run(config: &Path, options: Options<'_>, records: Source<'_>, out: &mut dyn Write) -> Result<Report, TryError> {
     let mut run = Run::new(config, options, &records)?;
     run.collected.results = Some(Spool::default());
-    let report = run.read(records)?;
+    let progress = options.progress.cloned().unwrap_or_else(ProgressBar::hidden);
+    let report = run.read(records, &progress);
+    progress.finish_and_clear();
+    let report = report?;
     run.finish(out)?;
     Ok(report)
 }
@@ -80,7 +89,7 @@ pub fn explain(
 ) -> Result<Report, TryError> {
     let mut run = Run::new(config, options, &records)?;
     run.explanations = Some(out);
-    run.read(records)
+    run.read(records, &ProgressBar::hidden())
 }
 
 struct Run<'a> {
@@ -158,13 +167,18 @@ impl Run<'_> {
         })
     }
 
-    fn read(&mut self, source: Source<'_>) -> Result<Report, TryError> {
+    fn read(&mut self, source: Source<'_>, progress: &ProgressBar) -> Result<Report, TryError> {
         let table_note = self.find_table()?;
         let settings = Arc::clone(&self.settings);
         let sections = Arc::clone(&self.sections);
         let mut lookahead = settings.uses_log_time().then(Lookahead::default);
         let target = Target { input: &sections.input, settings: &settings };
-        let layout = source.read(&sections, Some(target), |entry| {
+        let mut count = 0;
+        let layout = source.read(&sections, Some(target), progress, |entry| {
+            count += 1;
+            if count % COUNT_STEP == 0 {
+                progress.set_message(format!("{count} records computed"));
+            }
             if lookahead.is_none() && !matches!(entry, Entry::Settings { .. }) {
                 return self.take(entry, None);
             }

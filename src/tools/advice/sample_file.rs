@@ -14,12 +14,14 @@ mod template;
 #[cfg(test)]
 mod tests;
 
-use std::io::{self, BufRead, Read as _, Seek, SeekFrom};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read as _, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use hotspare_types::{Offset, PartitionId, text_file};
 use hotspare_windows::settings::Format;
+use indicatif::ProgressBar;
 
 use crate::infer::SampleRecord;
 pub use records::Entry;
@@ -61,11 +63,20 @@ pub struct SampleFile<'a, R> {
 }
 
 /// Opens a file. Bare payloads get its modification time.
-pub fn open(path: &Path) -> Result<SampleFile<'_, impl BufRead + Seek>, FileError> {
+pub fn open(path: &Path) -> Result<SampleFile<'_, BufReader<File>>, FileError> {
     let opened = text_file::open(path).and_then(|content| Ok((content, path.metadata()?.modified()?)));
     let (content, modified) = opened.map_err(|source| FileError::Read { path: path.to_owned(), source })?;
     let since = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
     Ok(SampleFile { path, content, timestamp_ms: i64::try_from(since.as_millis()).unwrap_or(i64::MAX) })
+}
+
+impl<'a> SampleFile<'a, BufReader<File>> {
+    /// Lets the progress line follow the position in the file. The second buffer spares it a call for each byte.
+    pub(crate) fn with_progress(self, progress: &ProgressBar) -> SampleFile<'a, impl BufRead + Seek> {
+        let Self { path, content, timestamp_ms } = self;
+        progress.set_length(content.get_ref().metadata().map_or(0, |file| file.len()));
+        SampleFile { path, content: BufReader::new(progress.wrap_read(content)), timestamp_ms }
+    }
 }
 
 impl<R: BufRead + Seek> SampleFile<'_, R> {

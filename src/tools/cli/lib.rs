@@ -13,6 +13,7 @@
 //! - `failure.rs` maps the errors of all commands to messages and exit codes.
 //! - `help.rs` groups the commands in `--help`, and adds examples. `hints.rs` corrects a command line that is spelled as in other tools.
 //! - `table.rs` lays out text in columns. `printable.rs` escapes control characters, so that a device name cannot control the terminal.
+//! - `progress.rs` shows on a terminal how far a long command has come.
 //! - `tail.rs` reads the outputs or the alarm events, from Kafka or through a node.
 //!
 //! To add a command, give it a variant in `arguments.rs`, a module, an arm in `run`, and a group and an example in `help.rs`.
@@ -41,6 +42,7 @@ mod operate;
 mod outputs;
 mod parser;
 mod printable;
+mod progress;
 mod receivers;
 mod recompute;
 mod recover;

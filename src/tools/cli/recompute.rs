@@ -12,7 +12,9 @@ use hotspare_verify::recompute::{self, Options, RecomputeError, Report};
 
 use crate::failure::{CommandResult, Failure};
 
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// The time between two reports of progress, in a log and on a terminal.
+const LOG_INTERVAL: Duration = Duration::from_secs(2);
+const TERMINAL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RecomputeArgs {
@@ -56,15 +58,7 @@ pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> 
         .map(|path| hotspare_advice::device_table::read(&path, config.settings()).map(|file| file.table))
         .transpose()
         .map_err(Failure::other)?;
-    let mut shown_at = None::<Instant>;
-    let mut progress = |Report { offsets_read, offsets_total, windows, .. }: &Report| {
-        if shown_at.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL) {
-            shown_at = Some(Instant::now());
-            let percent = (offsets_read * 100).checked_div(*offsets_total).unwrap_or(100);
-            writeln!(err, "{percent:>3} %  {offsets_read} of {offsets_total} input offsets, {windows} windows").ok();
-        }
-    };
-    let done = recompute::run(config, &Options { from, to, devices, allow_partial, table }, &mut progress);
+    let done = recompute::run(config, &Options { from, to, devices, allow_partial, table }, &mut show_progress(err));
     let (results, report) = done.map_err(|error| match error {
         RecomputeError::Incomplete { .. } | RecomputeError::Differs { .. } | RecomputeError::OlderRules { .. } => {
             Failure::new(Exit::Refused, format!("refused: {error}"))
@@ -102,4 +96,25 @@ pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> 
         }
     }
     Ok(Exit::Done)
+}
+
+fn show_progress(err: &mut dyn Write) -> impl FnMut(&Report) {
+    let line = crate::progress::on_terminal("read");
+    let interval = if line.is_some() { TERMINAL_INTERVAL } else { LOG_INTERVAL };
+    let mut shown_at = None::<Instant>;
+    move |&Report { offsets_read, offsets_total, windows, .. }| {
+        if shown_at.is_some_and(|at| at.elapsed() < interval) {
+            return;
+        }
+        shown_at = Some(Instant::now());
+        let counts = format!("{offsets_read} of {offsets_total} input offsets, {windows} windows");
+        if let Some(line) = &line {
+            line.set_length(offsets_total.unsigned_abs());
+            line.set_position(offsets_read.unsigned_abs());
+            line.set_message(counts);
+        } else {
+            let percent = (offsets_read * 100).checked_div(offsets_total).unwrap_or(100);
+            writeln!(err, "{percent:>3} %  {counts}").ok();
+        }
+    }
 }

@@ -63,7 +63,10 @@ pub(crate) fn run(args: &TryArgs, err: &mut dyn Write) -> CommandResult {
         (None, Some(since)) => Source::TopicSince(since),
         (None, None) => Source::Topic { records_max: args.max_records },
     };
+    // The lines of --explain appear while the sample is read.
+    let progress = if args.explain { None } else { crate::progress::on_terminal("read") };
     let options = Options {
+        progress: progress.as_ref(),
         topic: args.topic.as_deref(),
         skips_review: args.no_review,
         devices: args.devices.as_deref(),

@@ -119,7 +119,7 @@ pub(crate) async fn run(args: &VerifyArgs, out: &mut dyn Write, err: &mut dyn Wr
             return Ok(Exit::Usage);
         }
     };
-    let options = args.options();
+    let options = Options { progress: crate::progress::on_terminal("verified"), ..args.options() };
     let stop = Arc::clone(&options.stop);
     let mut work = tokio::task::spawn_blocking(move || verify::run(&config, &options));
     let done = tokio::select! {

@@ -18,6 +18,7 @@ mod partition;
 mod print;
 pub(crate) mod reader;
 mod resume;
+mod share;
 pub(crate) mod sorter;
 mod start;
 mod state;
@@ -38,6 +39,7 @@ use hotspare_replica::last_commit::{effective_settings, read_inputs};
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::changelog::ChangelogError;
 use hotspare_windows::store::Store;
+use indicatif::ProgressBar;
 pub use partition::PartitionReport;
 pub use print::show;
 use serde::Serialize;
@@ -87,6 +89,7 @@ pub struct Options {
     pub catch_up_timeout: Duration,
     /// Set this flag to cancel.
     pub stop: Arc<AtomicBool>,
+    pub progress: Option<ProgressBar>,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -263,6 +266,9 @@ fn for_each_partition<T: Send>(
     work: PartitionTask<T>,
 ) -> Result<Vec<T>, VerifyError> {
     let partitions = partitions(config, log, options)?;
+    if let Some(line) = &options.progress {
+        line.set_length(partitions.len() as u64 * share::STEPS_PER_PARTITION);
+    }
     let workers = std::thread::available_parallelism().map_or(1, usize::from).clamp(1, WORKERS_MAX);
     let (queue, done) = (Mutex::new(partitions.into_iter()), Mutex::new(Vec::new()));
     let check = || -> Result<(), VerifyError> {

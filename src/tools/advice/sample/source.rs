@@ -11,6 +11,7 @@ use hotspare_registry::{RegistryError, SchemaSource};
 use hotspare_types::{Offset, WallTime};
 use hotspare_windows::settings::SettingsError;
 use hotspare_windows::store::StoredSchemas;
+use indicatif::ProgressBar;
 
 use super::excerpt::Excerpt;
 use super::topic;
@@ -70,11 +71,12 @@ impl Source<'_> {
         self,
         settings: &Sections,
         target: Option<Target<'_>>,
+        progress: &ProgressBar,
         mut each: impl FnMut(Entry) -> Result<(), TryError>,
     ) -> Result<Layout, TryError> {
         match self {
             Self::File(path) => {
-                let file = sample_file::open(path)?;
+                let file = sample_file::open(path)?.with_progress(progress);
                 let time = WallTime(file.timestamp_ms);
                 let mut layout = file.read(target, each)?;
                 if !layout.has_metadata && target.is_some() {
@@ -88,11 +90,11 @@ impl Source<'_> {
                 }
                 Ok(layout)
             }
-            Self::FileAtOwnTime(path) => read_at_own_time(path, target, each),
+            Self::FileAtOwnTime(path) => read_at_own_time(path, target, progress, each),
             Self::Topic { .. } | Self::TopicSince(_) if settings.kafka.servers().is_empty() => Err(TryError::NoKafka),
             Self::TopicSince(since) => {
                 let topic = &settings.input.topic;
-                let count = topic::since(settings, since, each)
+                let count = topic::since(settings, since, progress, each)
                     .map_err(|source| TryError::Kafka { topic: topic.clone(), source })??;
                 let notes =
                     vec![format!("The sample is the {count} records that the topic \"{topic}\" has since {since}")];
@@ -100,7 +102,7 @@ impl Source<'_> {
             }
             Self::Topic { records_max } => {
                 let topic = &settings.input.topic;
-                let records = topic::newest(settings, records_max)
+                let records = topic::newest(settings, records_max, progress)
                     .map_err(|source| TryError::Kafka { topic: topic.clone(), source })?;
                 let notes =
                     vec![format!("The sample is the newest {} records of the topic \"{topic}\"", records.len())];
@@ -113,7 +115,7 @@ impl Source<'_> {
     /// Returns the sample for `config init`, with its schemas if a registry is configured, and notes for the user.
     pub fn collect(self, settings: &Sections) -> Result<(Sample, Vec<String>), TryError> {
         let mut excerpt = Excerpt::default();
-        let mut layout = self.read(settings, None, |entry| {
+        let mut layout = self.read(settings, None, &ProgressBar::hidden(), |entry| {
             if let Entry::Record(partition, _, record) = entry {
                 excerpt.offer((partition, record));
             }
@@ -145,12 +147,13 @@ impl Source<'_> {
 fn read_at_own_time(
     path: &Path,
     target: Option<Target<'_>>,
+    progress: &ProgressBar,
     mut each: impl FnMut(Entry) -> Result<(), TryError>,
 ) -> Result<Layout, TryError> {
     let mut probe = Probe::default();
     let mut records = Vec::new();
     let mut arrival_ms = 0;
-    let mut layout = sample_file::open(path)?.read(target, |entry| {
+    let mut layout = sample_file::open(path)?.with_progress(progress).read(target, |entry| {
         let Entry::Record(partition, _, mut record) = entry else { return Err(TryError::NotOnlyRecords) };
         let own_ms = target.and_then(|target| probe.read(target.settings.input(), &record.at(0)).1);
         // A record whose time is absent or in the future arrives with its predecessor.

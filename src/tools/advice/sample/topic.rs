@@ -12,6 +12,7 @@ use hotspare_os::task::block_on;
 use hotspare_os::wall_clock_ms;
 use hotspare_types::{Offset, PartitionId, WallTime};
 use hotspare_windows::store::TimeFact;
+use indicatif::ProgressBar;
 
 use crate::infer::SampleRecord;
 use crate::sample_file::Entry;
@@ -23,13 +24,13 @@ const BYTES_MAX: usize = 256 << 20;
 type Records = BTreeMap<(PartitionId, Offset), SampleRecord>;
 
 /// Reads up to `records_max` committed records, spread over all partitions. Joins no group and commits no offset.
-pub(super) fn newest(settings: &Sections, records_max: u32) -> Result<Records, LogError> {
+pub(super) fn newest(settings: &Sections, records_max: u32, progress: &ProgressBar) -> Result<Records, LogError> {
     let (log, partitions) = open(settings)?;
     let bounds = partitions.map(|id| log.bounds(Topic::Input, id).map(|(start, end)| (end.0 - start.0, id, end)));
     let mut bounds = bounds.collect::<Result<Vec<_>, _>>()?;
     // Short partitions come first, and leave the rest of their share to the others.
     bounds.sort_unstable();
-    let mut ranges = Ranges::new(&log, settings)?;
+    let mut ranges = Ranges::new(&log, settings, progress)?;
     let mut left = i64::from(records_max);
     for (remaining, (length, id, end)) in (1..=bounds.len() as i64).rev().zip(bounds) {
         let share = length.min(left / remaining);
@@ -51,10 +52,11 @@ pub(super) fn newest(settings: &Sections, records_max: u32) -> Result<Records, L
 pub(super) fn since<E>(
     settings: &Sections,
     since: WallTime,
+    progress: &ProgressBar,
     mut each: impl FnMut(Entry) -> Result<(), E>,
 ) -> Result<Result<u64, E>, LogError> {
     let (log, partitions) = open(settings)?;
-    let mut ranges = Ranges::new(&log, settings)?;
+    let mut ranges = Ranges::new(&log, settings, progress)?;
     for partition in partitions {
         let (_, end) = log.bounds(Topic::Input, partition)?;
         let found =
@@ -94,14 +96,16 @@ struct Ranges {
     /// Those that are not reached yet.
     ends: BTreeMap<PartitionId, Offset>,
     timeout: Duration,
+    progress: ProgressBar,
 }
 
 impl Ranges {
-    fn new(log: &KafkaLog, settings: &Sections) -> Result<Self, LogError> {
+    fn new(log: &KafkaLog, settings: &Sections, progress: &ProgressBar) -> Result<Self, LogError> {
         Ok(Self {
             reader: log.reader(Topic::Input, "sample")?,
             ends: BTreeMap::new(),
             timeout: settings.kafka.operation_timeout.get(),
+            progress: progress.clone(),
         })
     }
 
@@ -109,6 +113,7 @@ impl Ranges {
         if !range.is_empty() {
             self.reader.assign(partition, range.start)?;
             self.ends.insert(partition, range.end);
+            self.progress.set_length(self.progress.length().unwrap_or(0) + range.end.0.abs_diff(range.start.0));
         }
         Ok(())
     }
@@ -135,6 +140,7 @@ impl Ranges {
                 Event::Error(_, error) => failure = Some(error),
             });
         }
+        self.progress.inc(records.len() as u64);
         Ok(Some(records))
     }
 }

@@ -25,6 +25,7 @@ use super::clean_run::{CleanRun, open_windows};
 use super::letters::DeadLetterCheck;
 use super::outputs::OutputCheck;
 use super::reader::{RangeReader, input_record};
+use super::share::Share;
 use super::start::{self, RepeatableRange, StartState};
 use super::{ComparedTopics, Findings, Options, VerifyError, state, tables};
 
@@ -405,7 +406,11 @@ impl<'a> Check<'a> {
             schemas: changelog.stored_schemas(),
             is_checked: false,
         };
+        let mut share = self.options.progress.as_ref().map(|line| Share::new(line, replay.next_offset()..end));
         input.try_read::<VerifyError>(replay.next_offset(), end, |record| {
+            if let Some(share) = &mut share {
+                share.reach(record.offset);
+            }
             clean.is_checked = record.offset >= from;
             schedule.advance(&mut replay, record.offset, &mut clean, &mut load)?;
             let is_audited = clean.is_checked && replay.store.settings().has_expiry();
