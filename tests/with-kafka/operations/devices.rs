@@ -140,6 +140,8 @@ fn write(cluster: &TestCluster<'_>, name: &str, text: &str) -> String {
 fn each_reading_meets_the_table_of_its_time_under_kills_and_a_lagging_input() {
     let mut plant = Plant::start();
     plant.round(ALL);
+    let window_start_ms = || hotspare_os::wall_clock_ms() / 10_000 * 10_000;
+    let first_start_ms = window_start_ms();
     for point in ["before_table_seal=kill@1", "before_commit=kill@4", "after_commit=kill@4"] {
         plant.cluster.nodes[0].kill9();
         plant.cluster.nodes[0].start_with_env(&[("HOTSPARE_FAILPOINTS", point)]);
@@ -165,8 +167,9 @@ fn each_reading_meets_the_table_of_its_time_under_kills_and_a_lagging_input() {
     });
     plant.tokens.ok(&plant.cluster, 0, &["resume"]);
     plant.check();
+    plant.cluster.wait_until("the end of a window", WITHIN, |_| (window_start_ms() > first_start_ms).then_some(()));
     // Otherwise a window could end between the two runs.
-    let until = hotspare_types::WallTime(hotspare_os::wall_clock_ms() / 10_000 * 10_000).to_string();
+    let until = hotspare_types::WallTime(window_start_ms()).to_string();
     let recompute = ["recompute", "--allow-partial", "--since", "2020-01-01T00:00:00Z", "--until", &until];
     let rows = String::from_iter(plant.freezers.keys().map(|name| format!("{name};moved;0;false\n")));
     let moved = write(&plant.cluster, "moved.csv", &format!("Serial;Site;Limit;Maintenance\n{rows}"));
