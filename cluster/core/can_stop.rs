@@ -69,7 +69,7 @@ pub fn quorum_loss<'a>(nodes: impl Iterator<Item = &'a NodeView>, slots: &[Slot]
     let shortfall = too_few(left, leaving.len() + staying.len())?;
     Some(format!(
         "{shortfall}. Repair: start the voters that are down, or remove one node at a time: \
-         hotspare drain {last} --evacuate, and hotspare remove {last}"
+         hotspare drain {last} --evacuate --reason TEXT, and hotspare remove {last} --reason TEXT"
     ))
 }
 
