@@ -7,7 +7,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -27,6 +27,9 @@ type Client = Arc<BaseConsumer<Context>>;
 
 /// The maximum number of events in one `poll`.
 const EVENTS_MAX: usize = 1024;
+/// About what one thread recomputes.
+const FETCH_BYTES_PER_MS: u128 = 32 << 10;
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// A `read_committed` consumer that joins no consumer group and commits no offsets.
@@ -38,6 +41,7 @@ pub struct Observer {
     timeout: Duration,
     queries: Client,
     idle: Arc<IdleClients>,
+    fetch_bytes: OnceLock<u128>,
 }
 
 impl Observer {
@@ -60,10 +64,6 @@ impl Observer {
             .set("fetch.queue.backoff.ms", "10")
             // librdkafka reports the end of a partition only after an empty fetch, so keep fetches short.
             .set("fetch.wait.max.ms", "2");
-        // A compressed fetch of small records takes many times its size in memory. A larger batch is still delivered.
-        if !properties.contains_key("max.partition.fetch.bytes") {
-            client.set("max.partition.fetch.bytes", "131072");
-        }
         let (cluster, topics) = (config.cluster.name.clone(), config.topic_names());
         let queries = connect(&client, &properties, &cluster, "queries")?;
         Ok(Self {
@@ -74,13 +74,27 @@ impl Observer {
             timeout: kafka.operation_timeout.get(),
             queries,
             idle: Arc::default(),
+            fetch_bytes: OnceLock::new(),
         })
+    }
+
+    /// The shortest time of a few requests, of which the first may have to connect. Zero if one fails.
+    fn round_trip(&self, topic: &str) -> Duration {
+        let measure = |_| {
+            let begin = Instant::now();
+            self.queries.fetch_metadata(Some(topic), ROUND_TRIP_MAX).ok().map(|_| begin.elapsed())
+        };
+        (0..3).map(measure).collect::<Option<Vec<_>>>().into_iter().flatten().min().unwrap_or_default()
     }
 
     fn topic_reader(&self, topic: &str, name: &str) -> Result<TopicReader, LogError> {
         let mut config = self.client.clone();
         // `EndWatch` needs them.
         config.set("statistics.interval.ms", "1000");
+        if !self.properties.contains_key("max.partition.fetch.bytes") {
+            let bytes = self.fetch_bytes.get_or_init(|| fetch_bytes(self.round_trip(topic)));
+            config.set("max.partition.fetch.bytes", bytes.to_string());
+        }
         let client = self.idle.take().map_or_else(|| connect(&config, &self.properties, &self.cluster, name), Ok)?;
         let idle = Arc::clone(&self.idle);
         Ok(TopicReader {
@@ -92,6 +106,12 @@ impl Observer {
             ends: BTreeMap::new(),
         })
     }
+}
+
+/// A partition has one fetch in flight, so a distant broker needs large ones. They stay small otherwise, because a compressed
+/// fetch of small records takes many times its size in memory. A larger batch is still delivered.
+fn fetch_bytes(round_trip: Duration) -> u128 {
+    (round_trip.as_millis() * FETCH_BYTES_PER_MS).clamp(128 << 10, 1 << 20)
 }
 
 fn connect(client: &ClientConfig, properties: &Properties, cluster: &str, name: &str) -> Result<Client, LogError> {

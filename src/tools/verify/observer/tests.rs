@@ -24,6 +24,12 @@ fn read_to_end(reader: &mut TopicReader) -> (usize, Offset) {
 }
 
 #[test]
+fn fetches_stay_small_within_a_region_and_grow_with_the_distance() {
+    let kib = [0, 4, 20, 300].map(|ms| fetch_bytes(Duration::from_millis(ms)) >> 10);
+    assert_eq!(kib, [128, 128, 640, 1024]);
+}
+
+#[test]
 fn the_statistics_of_librdkafka_confirm_an_eof() {
     let brokers = MockCluster::new(1).unwrap();
     brokers.create_topic("readings", 1, 1).unwrap();
