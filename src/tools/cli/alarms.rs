@@ -77,6 +77,18 @@ impl AlarmsArgs {
             && self.label.iter().all(has_label)
     }
 
+    /// Returns `None` unless the event is selected.
+    fn list(&self, event: AlarmDoc, text: &[u8]) -> Option<Listed> {
+        if !self.selects(&event) {
+            return None;
+        }
+        let printed = match self.client.format {
+            Format::Json => vec![String::from_utf8_lossy(text).into_owned()],
+            Format::Table => row(&event),
+        };
+        Some(Listed { id: event.id, order: (event.time_ms, event.alarm, event.device), printed })
+    }
+
     /// Fails if `--alarm` names no rule.
     fn check_rule(&self, status: &StatusDoc) -> Result<(), Failure> {
         let rules = &status.alarm_rules;
@@ -89,13 +101,22 @@ impl AlarmsArgs {
     }
 }
 
-/// An event, and its text.
-type Alarm = (AlarmDoc, String);
+/// A selected event. It keeps only what is needed to sort and print it, because a fleet can have very many.
+struct Listed {
+    id: String,
+    /// The time, the rule and the device.
+    order: (i64, String, String),
+    /// The cells of its row, or its JSON text alone.
+    printed: Vec<String>,
+}
 
 /// The open alarms, as far as they are known.
 #[derive(Default)]
 struct AlarmList {
-    open: Vec<Alarm>,
+    selected: Vec<Listed>,
+    /// The number and the label names of all open alarms, selected or not.
+    count: usize,
+    label_names: BTreeSet<String>,
     missing: Vec<PartitionId>,
     age_ms: u64,
 }
@@ -137,16 +158,15 @@ pub(crate) fn run(
     }
     let doubts = doubts(&found, is_current, &status);
     doubts.iter().try_for_each(|doubt| writeln!(err, "warning: {doubt}; `hotspare status` says why"))?;
-    let mut open = found.open;
     for (name, _) in &args.label {
-        if !open.is_empty() && open.iter().all(|(alarm, _)| !alarm.labels.contains_key(name)) {
-            writeln!(err, "warning: none of {} open alarms has a label {name:?}", open.len())?;
+        if found.count > 0 && !found.label_names.contains(name) {
+            writeln!(err, "warning: none of {} open alarms has a label {name:?}", found.count)?;
         }
     }
-    open.retain(|(alarm, _)| args.selects(alarm));
-    open.sort_by(|(a, _), (b, _)| (a.time_ms, &a.alarm, &a.device).cmp(&(b.time_ms, &b.alarm, &b.device)));
-    print(args, &open, out)?;
-    if open.is_empty() && args.client.format != Format::Json {
+    let mut open = found.selected;
+    open.sort_by(|a, b| a.order.cmp(&b.order));
+    let ids = print(args, open, out)?;
+    if ids.is_empty() && args.client.format != Format::Json {
         writeln!(
             err,
             "{}",
@@ -156,8 +176,7 @@ pub(crate) fn run(
     if !is_current {
         return Ok(Exit::Error);
     }
-    let ids = open.into_iter().map(|(alarm, _)| alarm.id).collect();
-    tail.map_or(Ok(Exit::Done), |tail| follow(args, tail, Some(ids), out, err))
+    tail.map_or(Ok(Exit::Done), |tail| follow(args, tail, Some(BTreeSet::from_iter(ids)), out, err))
 }
 
 /// Prints the events up to the end of the topic, by time.
@@ -170,24 +189,27 @@ fn look_back(
 ) -> CommandResult {
     let mut events = Vec::new();
     while !tail.has_reached_end() {
-        tail.poll(&mut |_, value| events.extend(parse(value).filter(|(event, _)| args.selects(event))))?;
+        tail.poll(&mut |_, value| events.extend(parse(value).and_then(|event| args.list(event, value))))?;
     }
     if events.is_empty() {
         // A rule that was removed can still have events.
         args.check_rule(status)?;
         writeln!(err, "no alarm event in that time")?;
     }
-    events.sort_by_key(|(event, _)| event.time_ms);
-    print(args, &events, out)?;
+    events.sort_by_key(|event| event.order.0);
+    print(args, events, out)?;
     if args.follow { follow(args, tail, None, out, err) } else { Ok(Exit::Done) }
 }
 
-fn print(args: &AlarmsArgs, events: &[Alarm], out: &mut dyn Write) -> std::io::Result<()> {
-    if args.client.format == Format::Json || events.is_empty() {
-        return events.iter().try_for_each(|(_, text)| writeln!(out, "{text}"));
+/// Returns the ids of the events.
+fn print(args: &AlarmsArgs, events: Vec<Listed>, out: &mut dyn Write) -> std::io::Result<Vec<String>> {
+    let (ids, rows): (Vec<_>, Vec<_>) = events.into_iter().map(|event| (event.id, event.printed)).unzip();
+    if args.client.format == Format::Json || rows.is_empty() {
+        rows.iter().flatten().try_for_each(|text| writeln!(out, "{text}"))?;
+    } else {
+        out.write_all(table(&COLUMNS.map(|title| (title, Align::Left)), &rows).as_bytes())?;
     }
-    let rows: Vec<_> = events.iter().map(|(event, _)| row(event)).collect();
-    out.write_all(table(&COLUMNS.map(|title| (title, Align::Left)), &rows).as_bytes())
+    Ok(ids)
 }
 
 /// The reasons why the list may not show the present.
@@ -212,7 +234,7 @@ fn open_alarms(args: &AlarmsArgs, status: &StatusDoc, max_age: Duration) -> Resu
     }
     query.append_pair("max_age", &format!("{}ms", max_age.as_millis()));
     let path = format!("/v1/alarms?{}", query.finish());
-    match read_pages(&args.client, &path) {
+    match read_pages(args, &path) {
         Err(ClientError::Refused { status: 503, .. }) => {
             Ok(AlarmList { missing: status.partitions.iter().map(|it| it.partition).collect(), ..AlarmList::default() })
         }
@@ -220,11 +242,16 @@ fn open_alarms(args: &AlarmsArgs, status: &StatusDoc, max_age: Duration) -> Resu
     }
 }
 
-fn read_pages(client: &ClientArgs, path: &str) -> Result<AlarmList, ClientError> {
-    let (client, mut found, mut next) = (Client::new(client), AlarmList::default(), Some(path.to_owned()));
+fn read_pages(args: &AlarmsArgs, path: &str) -> Result<AlarmList, ClientError> {
+    let (client, mut found, mut next) = (Client::new(&args.client), AlarmList::default(), Some(path.to_owned()));
     while let Some(current) = next {
         let page: AlarmsDoc = client.get(&current)?.document()?;
-        found.open.extend(page.alarms.iter().filter_map(|text| parse(text.get().as_bytes())));
+        for text in page.alarms.iter().map(|text| text.get().as_bytes()) {
+            let Some(event) = parse(text) else { continue };
+            found.count += 1;
+            found.label_names.extend(event.labels.keys().cloned());
+            found.selected.extend(args.list(event, text));
+        }
         found.missing.extend(page.missing);
         found.age_ms = found.age_ms.max(page.age_ms.unwrap_or(0));
         next = page.next.map(|cursor| format!("{path}&cursor={cursor}"));
@@ -232,8 +259,8 @@ fn read_pages(client: &ClientArgs, path: &str) -> Result<AlarmList, ClientError>
     Ok(found)
 }
 
-fn parse(text: &[u8]) -> Option<Alarm> {
-    Some((serde_json::from_slice(text).ok()?, String::from_utf8_lossy(text).into_owned()))
+fn parse(text: &[u8]) -> Option<AlarmDoc> {
+    serde_json::from_slice(text).ok()
 }
 
 fn row(alarm: &AlarmDoc) -> Vec<String> {
@@ -280,14 +307,13 @@ fn follow(
     loop {
         out.flush()?;
         let mut events = Vec::new();
-        let polled = tail.poll(&mut |_, value| events.extend(parse(value)));
-        events.retain(|(event, _)| args.selects(event));
-        for (event, text) in events {
-            let is_news = open.as_mut().is_none_or(|open| {
-                if event.state == "raised" { open.insert(event.id.clone()) } else { open.remove(&event.id) }
-            });
+        let polled = tail.poll(&mut |_, value| {
+            events.extend(parse(value).and_then(|event| Some((event.state == "raised", args.list(event, value)?))));
+        });
+        for (is_raised, Listed { id, printed, .. }) in events {
+            let is_news = open.as_mut().is_none_or(|open| if is_raised { open.insert(id) } else { open.remove(&id) });
             if is_news {
-                writeln!(out, "{}", if args.client.format == Format::Json { text } else { row(&event).join("  ") })?;
+                writeln!(out, "{}", printed.join("  "))?;
             }
         }
         if let Err(failure) = polled {
