@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from bare_client import Successor, Watcher, fence_and_commit
 from confluent_kafka import Producer  # type: ignore[import-not-found]
-from hotspare import cpu_seconds, metric, partition_total
+from hotspare import cpu_seconds, metric, partition_total, peak_rss_mib
 from nodes import Cluster, toml_value
 from pauses import now_ms, say, wait_for
 from scale import FAILURES, Brokers, Row, Turn, main
@@ -102,18 +102,19 @@ def backlog_cpu_s(program: Path, brokers: Brokers, source: Input, settings: str)
 
 def timed(*command: object) -> Usage:
     """Polls the peak memory, because the figure of wait4 includes that of this process."""
-    began, kib = time.monotonic(), 0
+    began, mib = time.monotonic(), 0.0
     with tempfile.TemporaryFile() as errors:
         process = subprocess.Popen([str(word) for word in command], stdout=subprocess.DEVNULL, stderr=errors)
         while not (ended := os.wait4(process.pid, os.WNOHANG))[0]:
-            with suppress(IndexError):
-                kib = int(Path(f"/proc/{process.pid}/status").read_text().split("VmHWM:")[1].split()[0])
+            # A process that has just exited reports no memory.
+            with suppress(AttributeError):
+                mib = peak_rss_mib(process.pid)
             time.sleep(0.005)
         process.returncode = os.waitstatus_to_exitcode(ended[1])
         if process.returncode:
             errors.seek(0)
             raise RuntimeError(f"{command[1]}: {errors.read().decode()[-500:]}")
-    return Usage(time.monotonic() - began, ended[2].ru_utime + ended[2].ru_stime, kib / 1024)
+    return Usage(time.monotonic() - began, ended[2].ru_utime + ended[2].ru_stime, mib)
 
 
 def time_offline_commands(cluster: Cluster) -> dict[str, Usage]:

@@ -77,7 +77,7 @@ impl AlarmsArgs {
             && self.label.iter().all(has_label)
     }
 
-    /// Returns `None` unless the event is selected.
+    /// Returns `None` if a filter excludes the event.
     fn list(&self, event: AlarmDoc, text: &[u8]) -> Option<Listed> {
         if !self.selects(&event) {
             return None;
@@ -86,7 +86,8 @@ impl AlarmsArgs {
             Format::Json => vec![String::from_utf8_lossy(text).into_owned()],
             Format::Table => row(&event),
         };
-        Some(Listed { id: event.id, order: (event.time_ms, event.alarm, event.device), printed })
+        let AlarmDoc { id, state, time_ms, alarm: rule, device, .. } = event;
+        Some(Listed { id, is_raised: state == "raised", time_ms, rule, device, printed })
     }
 
     /// Fails if `--alarm` names no rule.
@@ -101,12 +102,14 @@ impl AlarmsArgs {
     }
 }
 
-/// A selected event. It keeps only what is needed to sort and print it, because a fleet can have very many.
+/// The parts of an event that are needed to sort and print it. Whole events take too much memory in a large fleet.
 struct Listed {
     id: String,
-    /// The time, the rule and the device.
-    order: (i64, String, String),
-    /// The cells of its row, or its JSON text alone.
+    is_raised: bool,
+    time_ms: i64,
+    rule: String,
+    device: String,
+    /// The cells of the table row. With JSON output, the only element is the event's text.
     printed: Vec<String>,
 }
 
@@ -114,7 +117,7 @@ struct Listed {
 #[derive(Default)]
 struct AlarmList {
     selected: Vec<Listed>,
-    /// The number and the label names of all open alarms, selected or not.
+    /// `count` and `label_names` also cover the alarms that the filters exclude.
     count: usize,
     label_names: BTreeSet<String>,
     missing: Vec<PartitionId>,
@@ -164,7 +167,7 @@ pub(crate) fn run(
         }
     }
     let mut open = found.selected;
-    open.sort_by(|a, b| a.order.cmp(&b.order));
+    open.sort_by(|a, b| (a.time_ms, &a.rule, &a.device).cmp(&(b.time_ms, &b.rule, &b.device)));
     let ids = print(args, open, out)?;
     if ids.is_empty() && args.client.format != Format::Json {
         writeln!(
@@ -196,7 +199,7 @@ fn look_back(
         args.check_rule(status)?;
         writeln!(err, "no alarm event in that time")?;
     }
-    events.sort_by_key(|event| event.order.0);
+    events.sort_by_key(|event| event.time_ms);
     print(args, events, out)?;
     if args.follow { follow(args, tail, None, out, err) } else { Ok(Exit::Done) }
 }
@@ -243,7 +246,9 @@ fn open_alarms(args: &AlarmsArgs, status: &StatusDoc, max_age: Duration) -> Resu
 }
 
 fn read_pages(args: &AlarmsArgs, path: &str) -> Result<AlarmList, ClientError> {
-    let (client, mut found, mut next) = (Client::new(&args.client), AlarmList::default(), Some(path.to_owned()));
+    let client = Client::new(&args.client);
+    let mut found = AlarmList::default();
+    let mut next = Some(path.to_owned());
     while let Some(current) = next {
         let page: AlarmsDoc = client.get(&current)?.document()?;
         for text in page.alarms.iter().map(|text| text.get().as_bytes()) {
@@ -307,10 +312,8 @@ fn follow(
     loop {
         out.flush()?;
         let mut events = Vec::new();
-        let polled = tail.poll(&mut |_, value| {
-            events.extend(parse(value).and_then(|event| Some((event.state == "raised", args.list(event, value)?))));
-        });
-        for (is_raised, Listed { id, printed, .. }) in events {
+        let polled = tail.poll(&mut |_, value| events.extend(parse(value).and_then(|event| args.list(event, value))));
+        for Listed { id, is_raised, printed, .. } in events {
             let is_news = open.as_mut().is_none_or(|open| if is_raised { open.insert(id) } else { open.remove(&id) });
             if is_news {
                 writeln!(out, "{}", printed.join("  "))?;

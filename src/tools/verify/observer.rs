@@ -27,7 +27,7 @@ type Client = Arc<BaseConsumer<Context>>;
 
 /// The maximum number of events in one `poll`.
 const EVENTS_MAX: usize = 1024;
-/// About what one thread recomputes.
+/// The fetch size for each millisecond of round-trip time.
 const FETCH_BYTES_PER_MS: u128 = 32 << 10;
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -78,13 +78,17 @@ impl Observer {
         })
     }
 
-    /// The shortest time of a few requests, of which the first may have to connect. Zero if one fails.
+    /// Takes the fastest of three requests, because the first may have to connect. Returns zero if a request fails.
     fn round_trip(&self, topic: &str) -> Duration {
-        let measure = |_| {
+        let mut fastest = Duration::MAX;
+        for _ in 0..3 {
             let begin = Instant::now();
-            self.queries.fetch_metadata(Some(topic), ROUND_TRIP_MAX).ok().map(|_| begin.elapsed())
-        };
-        (0..3).map(measure).collect::<Option<Vec<_>>>().into_iter().flatten().min().unwrap_or_default()
+            if self.queries.fetch_metadata(Some(topic), ROUND_TRIP_MAX).is_err() {
+                return Duration::ZERO;
+            }
+            fastest = fastest.min(begin.elapsed());
+        }
+        fastest
     }
 
     fn topic_reader(&self, topic: &str, name: &str) -> Result<TopicReader, LogError> {
@@ -108,8 +112,8 @@ impl Observer {
     }
 }
 
-/// A partition has one fetch in flight, so a distant broker needs large ones. They stay small otherwise, because a compressed
-/// fetch of small records takes many times its size in memory. A larger batch is still delivered.
+/// Each partition has only one fetch in flight, so a distant broker needs large fetches. A near broker gets small fetches, because
+/// compressed records take many times their size in memory. Kafka still returns a batch that exceeds the limit.
 fn fetch_bytes(round_trip: Duration) -> u128 {
     (round_trip.as_millis() * FETCH_BYTES_PER_MS).clamp(128 << 10, 1 << 20)
 }
