@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hotspare_os::task;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+use tokio::sync::OwnedMutexGuard;
 
 use super::coordinator::Coordinator;
 use crate::error::{LogError, RequestError, check_produce};
@@ -20,6 +20,8 @@ use crate::wire::pool::Lane;
 
 /// How long a leader may wait for its followers. It then responds with a timeout, which tells a lost follower from a lost request.
 const REPLICATION_WAIT_MAX: Duration = Duration::from_secs(5);
+/// A few pauses of a quota in a row endanger a transaction if each is longer than its timeout divided by this.
+const LONG_PAUSE_DIVISOR: u32 = 20;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EndOffsets {
@@ -75,22 +77,15 @@ impl Leaders {
         self.may_be_stale = true;
     }
 
-    /// Prepares for a new transaction. Waits out a quota's pause now, because an open transaction would expire meanwhile.
-    pub(super) async fn reset(&mut self) {
+    /// Prepares for a new transaction. Waits for a quota now, because an open transaction would expire meanwhile. The caller holds
+    /// the result until its batches are acknowledged.
+    pub(super) async fn reset(&mut self) -> Option<OwnedMutexGuard<()>> {
         self.in_flight.clear();
         self.connections.fill(None);
         self.throttle = Duration::ZERO;
-        let throttled_until = self.topics.iter().filter_map(|topic| self.throttled_until(topic)).max();
-        if let Some(until) = throttled_until {
-            task::sleep(until.saturating_duration_since(Instant::now())).await;
-        }
-    }
-
-    fn throttled_until(&self, topic: &str) -> Option<Instant> {
-        let brokers = &self.coordinator.brokers;
-        let metadata = brokers.cached(topic);
-        let leader = metadata.leader(self.partition)?;
-        brokers.pool.throttled_until(leader, Lane::Produce)
+        let leaders = Vec::from_iter((0..self.topics.len()).filter_map(|topic| self.cached_leader(topic)));
+        let long_pause = self.coordinator.transaction_timeout / LONG_PAUSE_DIVISOR;
+        self.coordinator.brokers.pool.await_quota(&leaders, long_pause).await
     }
 
     async fn refresh(&self) -> Result<(), RequestError> {
@@ -194,7 +189,7 @@ impl Leaders {
         self.throttle = self.throttle.max(Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0)));
         let appended = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         if let Some(time_ms) = appended.map(|result| result.log_append_time_ms).find(|time_ms| *time_ms > 0) {
-            self.broker_time = Some(BrokerTime { time_ms, seen_at: std::time::Instant::now() });
+            self.broker_time = Some(BrokerTime { time_ms, seen_at: Instant::now() });
         }
         Ok(topics.iter().map(|topic| self.base_offset(&response, *topic)).collect())
     }

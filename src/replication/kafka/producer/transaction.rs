@@ -286,7 +286,7 @@ impl TransactionWriter {
 
     /// Writes all messages into a transaction that stays open; returns the offset after the last one in each topic.
     async fn send_all(&mut self, messages: &[Message<'_>]) -> Result<[Option<i64>; WRITTEN_TOPICS.len()], SendError> {
-        self.leaders.reset().await;
+        let _turn = self.leaders.reset().await;
         let is_written = |topic: &usize| messages.iter().any(|message| topic_index(message.topic) == *topic);
         let topics: Vec<_> = (0..WRITTEN_TOPICS.len()).filter(is_written).collect();
         self.begin(&topics).await?;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use hotspare_os::services::spawn_io;
 use hotspare_os::sync::Mutex;
 use hotspare_os::task;
+use tokio::sync::OwnedMutexGuard;
 
 use super::connection::{CHECK_INTERVAL, Connection, ping_request};
 use crate::auth::access::{Access, Settings};
@@ -55,6 +56,8 @@ pub(crate) struct Pool {
     brokers: Mutex<BTreeMap<String, Arc<Broker>>>,
     /// Each request that waits for a connection holds a clone, until it ends or is cancelled. Spare connections give way to them.
     waiters: Arc<()>,
+    /// Held by the one transaction that may write while a quota imposes long pauses.
+    quota_turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Default)]
@@ -122,7 +125,7 @@ impl Broker {
 
 impl Pool {
     pub(super) fn new(access: Arc<Access>, timeout: Duration) -> Arc<Self> {
-        Arc::new(Self { access, timeout, brokers: Mutex::default(), waiters: Arc::default() })
+        Arc::new(Self { access, timeout, brokers: Mutex::default(), waiters: Arc::default(), quota_turn: Arc::default() })
     }
 
     fn waiting(&self) -> usize {
@@ -226,9 +229,30 @@ impl Pool {
         self.open_connection(address, lane).is_some() && !self.is_failing(address)
     }
 
-    /// When the broker's quota lets this client send again on every connection of a lane.
-    pub(crate) fn throttled_until(&self, address: &str, lane: Lane) -> Option<Instant> {
-        self.broker(address).connections(lane).iter().filter_map(|connection| connection.throttled_until()).max()
+    /// Waits out the pause that a quota imposes on produce requests to these brokers.
+    ///
+    /// A broker pauses a connection again after each request, so the pauses of queued requests add up. After a pause that is `long`,
+    /// writers therefore take turns. A turn lasts until the returned guard is dropped.
+    pub(crate) async fn await_quota(&self, addresses: &[String], long: Duration) -> Option<OwnedMutexGuard<()>> {
+        let connections = || addresses.iter().flat_map(|address| self.broker(address).connections(Lane::Produce));
+        let pause = || async {
+            if let Some(until) = connections().filter_map(|connection| connection.throttled_until()).max() {
+                task::sleep(until.saturating_duration_since(Instant::now())).await;
+            }
+        };
+        let needs_turns = || self.access.throttled().values().any(|pause| *pause > long);
+        let was_long = needs_turns();
+        pause().await;
+        if !was_long && !needs_turns() {
+            return None;
+        }
+        let turn = Arc::clone(&self.quota_turn).lock_owned().await;
+        // Requests from before the first long pause may still be queued.
+        while needs_turns() && connections().any(|connection| connection.in_flight() > 0) {
+            task::sleep(CHECK_INTERVAL).await;
+        }
+        pause().await;
+        Some(turn)
     }
 
     /// If a quick request is long overdue, opens a new connection in the background. If the broker answers there first, the silent
