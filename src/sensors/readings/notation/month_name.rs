@@ -5,8 +5,21 @@ use std::collections::BTreeMap;
 use crate::checks::Errors;
 use crate::settings::time_format::TimeFormat;
 
-const MONTHS: &str = "january february march april may june july august september october november december";
-const WEEKDAYS: &str = "monday tuesday wednesday thursday friday saturday sunday";
+const MONTHS: &[&str] = &[
+    "january",
+    "february",
+    "march",
+    "april",
+    "may",
+    "june",
+    "july",
+    "august",
+    "september",
+    "october",
+    "november",
+    "december",
+];
+const WEEKDAYS: &[&str] = &["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 const SEPARATORS: [char; 9] = [' ', '-', '/', '.', ',', ':', '@', '\u{a0}', '\u{202f}'];
 const TEXT_BYTES_MAX: usize = 64;
 /// Each format is tried on all texts.
@@ -99,12 +112,11 @@ fn number_conversion(digits: usize, after: &str, format: &str) -> Option<&'stati
 
 /// The conversion for the full or short name of a month or a weekday.
 pub(super) fn name_conversion(word: &str) -> Option<&'static str> {
-    let word = word.to_ascii_lowercase();
     for (names, short, full) in [(MONTHS, "%b", "%B"), (WEEKDAYS, "%a", "%A")] {
-        if names.split(' ').any(|name| name[..3] == word) {
+        if names.iter().any(|name| name[..3].eq_ignore_ascii_case(word)) {
             return Some(short);
         }
-        if names.split(' ').any(|name| name == word) {
+        if names.iter().any(|name| name.eq_ignore_ascii_case(word)) {
             return Some(full);
         }
     }
