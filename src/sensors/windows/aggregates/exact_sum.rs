@@ -36,10 +36,9 @@ enum Form {
 impl ExactSum {
     pub(crate) const ZERO: ExactSum = ExactSum(Form::Small { base: 0, limbs: [0; SMALL_LIMBS] });
 
-    /// The sum of one finite double. Adding it to zero would take the slow path, because the inline limbs must move.
+    /// The sum of one finite double.
     pub(crate) fn of(value: f64) -> Self {
-        let base = (magnitude(value).1 / 64).saturating_sub(1);
-        let mut sum = Self(Form::Small { base: u8::try_from(base).unwrap_or(0), limbs: [0; SMALL_LIMBS] });
+        let mut sum = Self::ZERO;
         sum.add(value);
         sum
     }
@@ -70,6 +69,10 @@ impl ExactSum {
                 addend.add_to(&mut limbs[..], addend.limb);
             }
             Form::Small { base, limbs } => {
+                // Zero has no position of its own, so it takes that of the addend.
+                if *limbs == [0; SMALL_LIMBS] {
+                    *base = u8::try_from(addend.limb.saturating_sub(1).min(LIMBS - SMALL_LIMBS)).unwrap_or(0);
+                }
                 let lowest = usize::from(*base);
                 let mut sum = *limbs;
                 if addend.limb >= lowest
