@@ -15,6 +15,8 @@ use crate::failure::{CommandResult, Failure};
 /// The time between two reports of progress, in a log and on a terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(100);
+/// Progress is reported for each record, which is too often to read the clock.
+const CALLS_PER_CHECK: u32 = 64;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RecomputeArgs {
@@ -101,9 +103,10 @@ pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> 
 fn show_progress(err: &mut dyn Write) -> impl FnMut(&Report) {
     let line = crate::progress::on_terminal("read");
     let interval = if line.is_some() { TERMINAL_INTERVAL } else { LOG_INTERVAL };
-    let mut shown_at = None::<Instant>;
+    let (mut shown_at, mut calls) = (None::<Instant>, 0_u32);
     move |&Report { offsets_read, offsets_total, windows, .. }| {
-        if shown_at.is_some_and(|at| at.elapsed() < interval) {
+        calls = calls.wrapping_add(1);
+        if shown_at.is_some_and(|at| !calls.is_multiple_of(CALLS_PER_CHECK) || at.elapsed() < interval) {
             return;
         }
         shown_at = Some(Instant::now());
