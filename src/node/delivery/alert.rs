@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_types::PartitionId;
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -15,6 +16,8 @@ pub(crate) const FIRING_FOR: Duration = Duration::from_hours(30 * 24);
 /// A resolved alert starts this long before its end, which covers the error of our estimate of Alertmanager's clock. Alertmanager
 /// then merges the repetitions, and keeps the earliest start.
 const OVERLAP_MS: i64 = 2_000;
+/// A cluster that has repeated none of its alerts for this many rounds has stopped.
+pub(crate) const ROUNDS_TO_STOP: u32 = 2;
 const PARTITION_LABEL: &str = "hotspare_partition";
 const KAFKA_ANNOTATION: &str = "kafka_cluster_id";
 
@@ -39,11 +42,12 @@ pub struct Listed {
     #[serde(rename = "generatorURL")]
     generator_url: String,
     #[serde(rename = "updatedAt")]
-    pub(crate) updated_at: String,
+    updated_at: String,
 }
 
 impl Listed {
-    pub(crate) fn label(&self, name: &str) -> &str {
+    #[must_use]
+    pub fn label(&self, name: &str) -> &str {
         self.labels.get(name).map_or("", String::as_str)
     }
 
@@ -56,8 +60,21 @@ impl Listed {
         self.label("cluster") == cluster && self.labels.contains_key(PARTITION_LABEL)
     }
 
-    pub(crate) fn kafka_cluster_id(&self) -> &str {
+    #[must_use]
+    pub fn kafka_cluster_id(&self) -> &str {
         self.annotations.get(KAFKA_ANNOTATION).map_or("", String::as_str)
+    }
+
+    /// When Alertmanager last got the alert, by its own clock.
+    pub(crate) fn updated_ms(&self) -> i64 {
+        self.updated_at.parse().map_or(0, Timestamp::as_millisecond)
+    }
+
+    /// For an alarm on silence: how long the device had been silent when it was raised.
+    pub(crate) fn silence(&self) -> Option<Duration> {
+        let time = |name: &str| self.annotations.get(name)?.parse::<Timestamp>().ok();
+        self.annotations.get("reason").filter(|reason| *reason == "silence")?;
+        time("time")?.duration_since(time("since")?).try_into().ok()
     }
 
     pub(crate) fn alert(&self) -> Alert {

@@ -4,6 +4,7 @@
 //! after a restart they wait until every node has had the time to send its firing ones. That wait has a deadline.
 
 mod alerts;
+mod lost_cluster;
 mod rounds;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 use alerts::{Alerts, Priority};
 use hotspare_config::sections::DeliverySection;
 use hotspare_types::Offset;
+use lost_cluster::LostCluster;
 use rounds::Rounds;
 
 use crate::alert::{Source, Update};
@@ -268,8 +270,9 @@ impl Outbox for AlertmanagerOutbox {
     fn open(&mut self, id: FeedId, opened: Opened, now: Instant) {
         let source =
             Source { partition: Some(id.partition), kafka_cluster_id: opened.kafka_cluster_id, ..self.source.clone() };
+        let lost = opened.imported_from.and_then(|imported| LostCluster::new(imported, &source, self.resend_interval));
         let alerts = Alerts::new(source, self.firing_min, opened.position);
-        let rounds = Rounds::new(self.resend_interval, now);
+        let rounds = Rounds::new(self.resend_interval, lost, now);
         let resolves_from = self.settled_at;
         self.partitions
             .insert(id, Partition { alerts, rounds, resolves_from, held_for: Duration::ZERO, position: None });
@@ -331,7 +334,7 @@ impl Outbox for AlertmanagerOutbox {
             rounds.poll(id, alerts, cx);
             if !self.is_listing && rounds.begin_listing() {
                 self.is_listing = true;
-                cx.commands.push(Command::List(id, alerts.source.selector()));
+                cx.commands.push(Command::List(id, rounds.selector(alerts)));
             }
             // While Kafka is down, no node can send, so that time does not count.
             if resolves_from.is_none() && rounds.is_complete && cx.may_send(id) {

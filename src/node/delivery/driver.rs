@@ -122,7 +122,7 @@ impl Driver {
         let from = position.read_from();
         let leader_epoch = if from == position.next { position.leader_epoch } else { None };
         let reader = EventReader::new(&*route.topic, partition, from, leader_epoch)?;
-        Ok((Opened { position, kafka_cluster_id }, reader))
+        Ok((Opened { position, kafka_cluster_id, imported_from: self.replicas.imported_from(partition) }, reader))
     }
 
     /// Checks that Alertmanager accepts alerts. Returns its start time, if it reveals that.

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use hotspare_kafka::LogError;
 use hotspare_types::{Offset, PartitionId};
+use hotspare_windows::changelog::ImportSource;
 
 use crate::alert::{Labels, Listed, Update};
 use crate::event::{Event, Record};
@@ -60,6 +61,7 @@ pub(crate) struct Batch {
 pub(crate) struct Opened {
     pub(crate) position: Position,
     pub(crate) kafka_cluster_id: String,
+    pub(crate) imported_from: Option<ImportSource>,
 }
 
 /// Each command gets one response, except for the last three.

@@ -8,10 +8,9 @@ use hotspare_config::Sections;
 use hotspare_kafka::{LogError, Topic};
 use hotspare_os::task::block_on;
 use hotspare_os::wall_clock_ms;
-use jiff::Timestamp;
 use serde_json::json;
 
-use crate::alert::{Labels, Source, Update};
+use crate::alert::{Labels, Listed, ROUNDS_TO_STOP, Source, Update};
 use crate::alertmanager::ALERTS_PER_REQUEST;
 use crate::event::{Event, TEST_REASON};
 use crate::failure::Failure;
@@ -38,8 +37,12 @@ impl TestEvent {
 #[derive(Default)]
 pub struct Resolution {
     pub resolved: usize,
-    /// The alerts that were left alone, because their cluster has sent them recently.
+    /// The alerts that were left alone, because their alarms are open.
+    pub open: usize,
+    /// The other alerts that were left alone, because their cluster has sent them recently.
     pub recent: usize,
+    /// How long it takes until those can be resolved, unless they are repeated.
+    pub wait: Duration,
 }
 
 impl Receiver {
@@ -73,8 +76,13 @@ impl Receiver {
         }
     }
 
-    /// Resolves the alerts of each cluster of this name that has sent none for `quiet_for`.
-    pub fn resolve_cluster(&self, cluster: &str, quiet_for: Duration) -> Result<Resolution, Failure> {
+    /// Resolves the alerts of each cluster of this name that has stopped repeating them, unless their alarm `is_open`.
+    pub fn resolve_cluster(
+        &self,
+        cluster: &str,
+        resend_interval: Duration,
+        is_open: impl Fn(&Listed) -> bool,
+    ) -> Result<Resolution, Failure> {
         let selector = Source { cluster: cluster.to_owned(), ..Source::default() }.selector();
         let listed = self.firing(selector)?;
         let mut by_kafka = BTreeMap::<_, Vec<_>>::new();
@@ -83,19 +91,22 @@ impl Receiver {
         }
         let now = Instant::now();
         let mut resolution = Resolution::default();
-        for alerts in by_kafka.values() {
-            let updated_ms =
-                alerts.iter().filter_map(|alert| alert.updated_at.parse().ok()).map(Timestamp::as_millisecond).max();
-            let age_ms = self.clock_ms(now) - updated_ms.unwrap_or(0);
-            if Duration::from_millis(age_ms.try_into().unwrap_or(0)) < quiet_for {
-                resolution.recent += alerts.len();
+        for alerts in by_kafka.into_values() {
+            let age_ms = self.clock_ms(now) - alerts.iter().map(|alert| alert.updated_ms()).max().unwrap_or(0);
+            let age = Duration::from_millis(age_ms.try_into().unwrap_or(0));
+            let wait = (ROUNDS_TO_STOP * resend_interval).saturating_sub(age);
+            let (open, ended): (Vec<_>, Vec<_>) = alerts.into_iter().partition(|alert| is_open(alert));
+            resolution.open += open.len();
+            if !wait.is_zero() && !ended.is_empty() {
+                resolution.recent += ended.len();
+                resolution.wait = resolution.wait.max(wait);
                 continue;
             }
-            for chunk in alerts.chunks(ALERTS_PER_REQUEST) {
+            for chunk in ended.chunks(ALERTS_PER_REQUEST) {
                 let updates = chunk.iter().map(|listed| Update { alert: Arc::new(listed.alert()), ends_at: now });
                 self.send_alerts(&Vec::from_iter(updates))?;
             }
-            resolution.resolved += alerts.len();
+            resolution.resolved += ended.len();
         }
         Ok(resolution)
     }

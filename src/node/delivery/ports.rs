@@ -7,6 +7,7 @@ use std::time::Instant;
 use async_trait::async_trait;
 use hotspare_kafka::{GroupOffset, LogError, OffsetSpec, Reader};
 use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::changelog::ImportSource;
 use hotspare_windows::store::Cursor;
 
 use crate::alert::{Labels, Listed, Update};
@@ -70,6 +71,9 @@ pub enum NoPage {
 #[async_trait]
 pub trait Replicas: Send + Sync + 'static {
     fn tenures(&self) -> BTreeMap<PartitionId, Tenure>;
+
+    /// The cluster whose work the partition has repeated after an import.
+    fn imported_from(&self, partition: PartitionId) -> Option<ImportSource>;
 
     /// Checks that the changelog has no commit of a successor. This needs Kafka, but no quorum.
     async fn confirm_tenure(&self, partition: PartitionId) -> bool;

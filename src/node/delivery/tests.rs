@@ -2,6 +2,7 @@
 
 mod alerts;
 mod events;
+mod imported;
 mod open_alarms;
 mod order;
 mod pace;

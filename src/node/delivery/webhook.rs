@@ -109,7 +109,7 @@ impl WebhookOutbox {
 
 impl Outbox for WebhookOutbox {
     fn open(&mut self, id: FeedId, opened: Opened, now: Instant) {
-        self.backlogs.insert(id, Backlog::new(opened.position, now));
+        self.backlogs.insert(id, Backlog::new(opened.position, opened.imported_from.is_some(), now));
     }
 
     fn close(&mut self, id: FeedId) {

@@ -11,6 +11,7 @@ use hotspare_kafka::{Log, Topic};
 use hotspare_machine::replay::ReplayStage;
 use hotspare_replica::queries::QueryError;
 use hotspare_types::{PartitionId, Role};
+use hotspare_windows::changelog::ImportSource;
 use hotspare_windows::store::{Query, QueryKind, Store};
 
 use crate::replication::Statuses;
@@ -49,6 +50,10 @@ impl Replicas for AlarmSource {
             tenures.insert(partition, tenure);
         });
         tenures
+    }
+
+    fn imported_from(&self, partition: PartitionId) -> Option<ImportSource> {
+        self.statuses.get(partition)?.origin?.imported_from.clone()
     }
 
     async fn confirm_tenure(&self, partition: PartitionId) -> bool {

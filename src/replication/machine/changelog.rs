@@ -11,7 +11,7 @@ mod settings;
 mod unreadable;
 
 pub use error::{ChangelogError, VERSION, strip_version};
-pub use origin::{Headers, Origin};
+pub use origin::{Headers, ImportSource, Origin};
 pub use progress::{COUNTER_MAX, PROGRESS_KEY, Progress, ProgressCounters};
 pub use receipts::{Receipt, Receipts, Unnoted};
 pub use settings::{SETTINGS_KEY, SettingsPointer, SettingsRecord};

@@ -49,7 +49,7 @@ pub use counters::{Counters, RejectionCounts};
 pub use entry::{EntryKey, WindowKey};
 pub(crate) use entry::{decode_window, last_ms_of, read_window_value, write_window_value};
 pub use fact::{Fact, InputOutageKind, Release, ReplayPoint, TableSwitch, Timestamps};
-pub use hotspare_machine::changelog::{ChangelogError, Headers, Origin, Receipt, Receipts, VERSION};
+pub use hotspare_machine::changelog::{ChangelogError, Headers, ImportSource, Origin, Receipt, Receipts, VERSION};
 pub use note::{AlarmKey, NoteKey, RunKey};
 pub use progress::Progress;
 pub(crate) use series::{

@@ -353,6 +353,20 @@ impl Alerts {
         }
     }
 
+    /// Ends an alert of a lost cluster, unless its alarm is open in this one.
+    pub(super) fn end_abandoned(&mut self, listed: &Listed, now: Instant) {
+        let own = self.entries.get(&listed.id());
+        if own.is_some_and(|entry| entry.resolution(now).is_none()) {
+            return;
+        }
+        let entry = Entry::new(listed.label("alertname").into(), listed.alert());
+        // A later event of the alarm can have the same labels, and must then replace this entry.
+        let may_return = own.is_none() && listed.is_alarm_of(&self.source.cluster);
+        let key = if may_return { listed.id() } else { key_of(entry.alert.labels.get()) };
+        self.entries.entry(key).or_insert(entry);
+        self.set_end(key, Some(End { at: now, cleared: None, is_delivered: false }), now);
+    }
+
     fn undelivered(&self) -> impl Iterator<Item = (Offset, Instant)> {
         self.entries.values().flat_map(|entry| [entry.lacks_raised, entry.lacks_cleared]).flatten()
     }

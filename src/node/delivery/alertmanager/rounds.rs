@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use hotspare_windows::store::Cursor;
 
 use super::alerts::{Alerts, Priority};
-use crate::alert::Listed;
+use super::lost_cluster::LostCluster;
+use crate::alert::{Labels, Listed};
 use crate::event::Event;
 use crate::feed::RETRY_DELAY;
 use crate::messages::FeedId;
@@ -39,10 +40,13 @@ pub(super) struct Rounds {
     listed_at: Instant,
     /// Whether the alerts include all open alarms.
     pub(super) is_complete: bool,
+    lost: Option<LostCluster>,
+    /// The alerts of the lost cluster in the current audit.
+    abandoned: Vec<Listed>,
 }
 
 impl Rounds {
-    pub(super) fn new(interval: Duration, now: Instant) -> Self {
+    pub(super) fn new(interval: Duration, lost: Option<LostCluster>, now: Instant) -> Self {
         Self {
             interval,
             count: 0,
@@ -50,7 +54,18 @@ impl Rounds {
             audit: Audit::NeedsListing,
             listed_at: now,
             is_complete: false,
+            lost,
+            abandoned: Vec::new(),
         }
+    }
+
+    /// The labels that all alerts of an audit have.
+    pub(super) fn selector(&self, alerts: &Alerts) -> Labels {
+        let mut selector = alerts.source.selector();
+        if let Some(lost) = self.lost.as_ref().map(|lost| lost.source.selector()) {
+            selector.retain(|name, value| lost.get(name) == Some(value));
+        }
+        selector
     }
 
     /// Returns whether a listing begins now.
@@ -74,6 +89,7 @@ impl Rounds {
         // The audit may have begun without it.
         if self.lacks_listing() {
             alerts.begin_audit(listed, now);
+            self.abandoned = self.lost.as_mut().map(|lost| lost.abandoned(listed, now)).unwrap_or_default();
             self.listed_at = now;
             self.audit = Audit::NeedsPage(None, now);
         }
@@ -92,6 +108,7 @@ impl Rounds {
         } else {
             self.audit = Audit::NeedsProof { is_partial: page.is_partial };
             self.is_complete = true;
+            self.lost.iter_mut().for_each(|lost| _ = lost.caught_up_at.get_or_insert(now));
         }
     }
 
@@ -109,6 +126,10 @@ impl Rounds {
             && is_proven
         {
             alerts.end_audit(is_partial, now);
+            let abandoned = std::mem::take(&mut self.abandoned);
+            if !is_partial {
+                abandoned.iter().for_each(|alert| alerts.end_abandoned(alert, now));
+            }
             self.audit = Audit::Done;
         }
         // The interval begins when the firing alerts are sent, or a slow Alertmanager would never get the resolved ones.
@@ -121,7 +142,9 @@ impl Rounds {
         self.next_at = now + self.interval;
         self.count += 1;
         alerts.resend(now);
-        if matches!(self.audit, Audit::Done) && (self.count == 1 || self.count.is_multiple_of(ROUNDS_PER_AUDIT)) {
+        let is_watching = self.lost.as_ref().is_some_and(|lost| lost.is_watched);
+        let is_due = is_watching || self.count == 1 || self.count.is_multiple_of(ROUNDS_PER_AUDIT);
+        if matches!(self.audit, Audit::Done) && is_due {
             self.audit = Audit::NeedsListing;
         }
     }

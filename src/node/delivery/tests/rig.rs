@@ -13,6 +13,7 @@ use hotspare_os::wall_clock_ms;
 use hotspare_types::metrics::Meters;
 use hotspare_types::sensors::delivery::DeliveryReport;
 use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::changelog::ImportSource;
 use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -161,6 +162,10 @@ impl Replicas for Link {
         let alarms_end = Some(Offset(state.topic.len() as i64));
         [(PARTITION, Tenure { epoch: Epoch(1), has_rules: true, commit_began_at: state.committed_at, alarms_end })]
             .into()
+    }
+
+    fn imported_from(&self, _: PartitionId) -> Option<ImportSource> {
+        None
     }
 
     async fn confirm_tenure(&self, _: PartitionId) -> bool {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_config::sections::DeliverySection;
 use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::changelog::ImportSource;
 use serde_json::Value;
 
 use crate::alert::{Source, Update};
@@ -30,6 +31,7 @@ pub(super) struct World {
     pub(super) has_stale_pages: bool,
     pub(super) is_restored: bool,
     pub(super) is_history: bool,
+    pub(super) imported_from: Option<ImportSource>,
     topic: Vec<(String, Instant)>,
     /// An offset that compaction has removed.
     pub(super) removed: Option<i64>,
@@ -101,6 +103,7 @@ impl World {
             has_stale_pages: false,
             is_restored: false,
             is_history: false,
+            imported_from: None,
             topic: Vec::new(),
             removed: None,
             open: BTreeMap::new(),
@@ -303,7 +306,9 @@ impl World {
                 position.set_address(self.address, Offset(0));
                 self.read.insert(id, position.read_from().0 as usize);
                 self.position = position.clone();
-                Response::Feed(id, FeedResponse::Opened(Ok(Opened { position, kafka_cluster_id: "k".into() })))
+                let opened =
+                    Opened { position, kafka_cluster_id: "k".into(), imported_from: self.imported_from.clone() };
+                Response::Feed(id, FeedResponse::Opened(Ok(opened)))
             }
             Command::Read(id) => {
                 let batch = self.fetch(id);
@@ -333,8 +338,10 @@ impl World {
             Command::Probe => Response::Probed(
                 self.post(&[&Value::Null], |_| ()).map(|()| (self.start_time)().map(|time| time.to_string())),
             ),
-            Command::List(id, _) => {
-                Response::Listed(id, Ok(serde_json::from_value(self.firing.values().cloned().collect()).unwrap()))
+            Command::List(id, selector) => {
+                let is_selected = |alert: &&Value| selector.iter().all(|(name, value)| alert["labels"][name] == *value);
+                let listed = self.firing.values().filter(is_selected).cloned().collect();
+                Response::Listed(id, Ok(serde_json::from_value(listed).unwrap()))
             }
             Command::CountRefused(what) => {
                 self.given_up.push(what);

@@ -35,10 +35,10 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub(super) fn new(position: Position, now: Instant) -> Self {
+    pub(super) fn new(position: Position, is_imported: bool, now: Instant) -> Self {
         Self {
             lanes: BTreeMap::new(),
-            history: History::new(&position, now),
+            history: History::new(&position, is_imported, now),
             inquiry: Inquiry::Idle,
             newest_ms: position.progress.until_ms,
             inherited: position,

@@ -14,6 +14,8 @@ pub(super) struct History {
     /// The events before this offset count as history too.
     live_from: Offset,
     cleared_from: Option<Offset>,
+    /// Whether the history repeats the work of another cluster.
+    is_imported: bool,
     /// The offsets of each rule's events, until the history ends.
     held: BTreeMap<Arc<str>, Range<Offset>>,
     /// The ids of the `raised` events without a `cleared` event.
@@ -22,9 +24,9 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn new(position: &Position, now: Instant) -> Self {
+    pub(super) fn new(position: &Position, is_imported: bool, now: Instant) -> Self {
         let Position { live_from, cleared_from, .. } = *position;
-        Self { live_from, cleared_from, held: BTreeMap::new(), open: BTreeSet::new(), ended_at: now }
+        Self { live_from, cleared_from, is_imported, held: BTreeMap::new(), open: BTreeSet::new(), ended_at: now }
     }
 
     /// The offset of the first event that is held back.
@@ -54,10 +56,12 @@ impl History {
         std::mem::take(&mut self.held)
     }
 
-    /// Whether the record ends an alarm that the webhook may have got before it lost its position.
+    /// Whether the record ends an alarm that the webhook may have got from the imported cluster, or before it lost its position.
     pub(super) fn owes(&self, record: &Record) -> bool {
         let Record { event, offset, .. } = record;
-        !event.is_raised && !event.is_history && self.cleared_from.is_some_and(|from| from <= *offset)
+        let may_be_known =
+            if event.is_history { self.is_imported } else { self.cleared_from.is_some_and(|from| from <= *offset) };
+        !event.is_raised && may_be_known
     }
 
     pub(super) fn skips(&self, record: &Record) -> bool {

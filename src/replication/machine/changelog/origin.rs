@@ -62,6 +62,18 @@ pub struct Origin {
     /// The broker's timestamp of the last commit of input. Only checkpoints have it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub input_committed_ms: Option<i64>,
+    /// Set by an import after which the partition repeats the work of another cluster.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub imported_from: Option<ImportSource>,
+}
+
+/// The cluster whose backup was imported.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportSource {
+    pub cluster: String,
+    pub kafka_cluster_id: String,
+    /// Whether the operator has declared that cluster lost.
+    pub is_lost: bool,
 }
 
 fn differ(one: &str, other: &str) -> bool {
@@ -148,7 +160,7 @@ mod tests {
             r#"{"cluster_id":"7f3c","node":"a","input_topic_id":"4d2a","begun_anew_at":1,"restarted_by":"op-2","#,
             r#""restart_note":"lost","semantics":"{}","settings_record":{"from":3,"number":4},"input_leader_epoch":5,"reseeded_at":6,"changelog_start":7,"#,
             r#""receipts":{"output":{"topic_id":"9b","from":8,"records":9,"last_hash":10,"ahead_from":11},"dead_letters":null},"#,
-            r#""format_level":8}"#
+            r#""format_level":8,"imported_from":{"cluster":"plant","kafka_cluster_id":"k","is_lost":true}}"#
         );
         let headers = vec![(HEADER.to_owned(), Some(stored.as_bytes().to_vec()))];
         assert_eq!(read(&headers).unwrap().headers(), headers);
