@@ -5,6 +5,7 @@ mod dead_letters;
 mod defaults;
 mod delivery;
 mod devices;
+mod imported_alarms;
 mod input;
 mod latest;
 mod moves;

@@ -60,6 +60,12 @@ impl Seal {
         self.change.version
     }
 
+    /// The same version for an input with other offsets, in which it is due at these.
+    #[must_use]
+    pub fn due_at(&self, input_ends: Vec<Offset>) -> Self {
+        Self { input_ends, is_immediate: false, ..self.clone() }
+    }
+
     /// A partition that was added later had no input.
     pub(crate) fn input_end(&self, partition: PartitionId) -> Offset {
         self.input_ends.get(partition.0 as usize).copied().unwrap_or_default()

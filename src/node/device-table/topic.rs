@@ -120,7 +120,7 @@ impl TableTopic {
     }
 
     /// The seals that count, oldest first.
-    pub(crate) fn seals(&self) -> impl DoubleEndedIterator<Item = &Arc<Seal>> {
+    pub fn seals(&self) -> impl DoubleEndedIterator<Item = &Arc<Seal>> {
         self.seals.values().filter_map(|seals| Some(&seals.first()?.seal))
     }
 

@@ -3,20 +3,26 @@
 //! A backup is a folder with one checkpoint for each partition and a [`Manifest`]. Import, reseed and discard first make a [`Plan`], which
 //! changes nothing. The operator confirms the plan, and then it is executed.
 
+mod alarms;
 mod changelog;
+mod choice;
 mod devices;
 mod export;
 mod fingerprint;
+mod history;
 mod import;
 mod manifest;
 mod plan;
 mod recover;
 mod resume;
+mod survey;
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+pub use alarms::open_alarm_ids;
+pub use choice::plan_import;
 pub use export::export;
 use hotspare_config::Config;
 use hotspare_kafka::LogError;
@@ -25,7 +31,7 @@ use hotspare_replica::reseed::RewriteError;
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::Origin;
 use hotspare_windows::settings::Settings;
-pub use import::plan_import;
+pub use import::{Backlog, Findings, ImportOptions};
 pub use manifest::Manifest;
 pub use plan::Plan;
 pub use recover::{plan_discard, plan_reseed};
@@ -38,6 +44,9 @@ pub enum BackupError {
     /// The backup operation would not be safe. The message says why, and how to fix it.
     #[error("refused: {0}")]
     Refused(String),
+    /// The backup is not whole, or the input does not reach it. Another backup may do.
+    #[error("refused: {0}")]
+    Unusable(String),
     /// A checkpoint is missing or damaged.
     #[error(transparent)]
     Damaged(#[from] RefusedCheckpoint),

@@ -108,6 +108,12 @@ impl Admin {
         Ok(block_on(self.brokers.list_topics(names))?)
     }
 
+    /// The name of the topic with this id.
+    pub fn topic_name(&self, id: &str) -> Result<Option<String>, LogError> {
+        let topics = block_on(self.brokers.all_topics())?.topics;
+        Ok(topics.into_iter().find(|it| it.topic_id.to_string() == id).and_then(|it| Some(it.name?.to_string())))
+    }
+
     /// Describes the topics that exist. Never triggers automatic topic creation.
     pub fn find(&self, names: &[&str]) -> Result<ClusterDescription, LogError> {
         let response = block_on(self.brokers.metadata(names))?;

@@ -197,7 +197,8 @@ impl Settings {
     }
 
     /// How long deduplication keys are kept, in log time, or `None` if deduplication is off.
-    pub(crate) fn dedup_keep_ms(&self) -> Option<i64> {
+    #[must_use]
+    pub fn dedup_keep_ms(&self) -> Option<i64> {
         self.input.settings.dedup.as_ref().map(|dedup| dedup.keep_ms)
     }
 

@@ -48,10 +48,11 @@ pub(crate) struct AlarmsArgs {
     /// Show only alarms with this label, such as site=north. With --send-test, add it to the event. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label)]
     pub label: Vec<(String, String)>,
-    /// Resolve the alerts of a retired or renamed cluster, in each Alertmanager of the configuration.
+    /// Resolve the alerts of a retired or renamed cluster, in each Alertmanager of the configuration. Alerts whose alarms are open
+    /// in the configured cluster keep firing.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["follow", "alarm", "device", "label", "since", "send_test"])]
     pub resolve_cluster: Option<String>,
-    /// Resolve the alerts even if that cluster has sent them recently.
+    /// If that cluster has sent its alerts recently, wait until it has missed two rounds, instead of failing at once.
     #[arg(long, requires = "resolve_cluster")]
     pub force: bool,
 }

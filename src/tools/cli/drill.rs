@@ -15,13 +15,13 @@ use hotspare_config::Config;
 use hotspare_drill::drill;
 use hotspare_drill::drill::{Baseline, DrillError, Options, Report, Scenario};
 use hotspare_drill::outage::OutageReader;
-use hotspare_os::atomic_file;
 use hotspare_types::PartitionId;
 use hotspare_types::units::Timespan;
 use serde_json::json;
 
 use crate::config_arguments::ConfigArguments;
 use crate::failure::{CommandResult, Failure};
+use crate::report_files::{self, ReportFiles};
 use crate::signals::run_until_stopped;
 use crate::table::{Align, quorum_warning, table};
 
@@ -245,20 +245,8 @@ fn write_report(
         Format::Table => report.show(out)?,
     }
     if let Some(folder) = &args.out {
-        let folder =
-            if args.archive { folder.join(report.before.at.to_string().replace(':', "")) } else { folder.clone() };
-        hotspare_os::private_files::restrict_for(&folder);
-        fs::create_dir_all(&folder)?;
-        for (name, text) in
-            [("report.json", json), ("report.html", report.page(baseline)), ("junit.xml", report.junit())]
-        {
-            atomic_file::write(&folder.join(name), text.as_bytes())?;
-        }
-        writeln!(err, "report: {}", folder.join("report.html").display())?;
+        let files = ReportFiles { json, html: report.page(baseline), junit: report.junit() };
+        files.write(folder, args.archive.then_some(report.before.at), err)?;
     }
-    Ok(match report.verdict {
-        Verdict::Pass => Exit::Done,
-        Verdict::Fail => Exit::Failed,
-        Verdict::Unknown => Exit::NoVerdict,
-    })
+    Ok(report_files::exit(report.verdict))
 }

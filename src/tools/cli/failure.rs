@@ -69,7 +69,9 @@ impl From<TopicsError> for Failure {
 impl From<BackupError> for Failure {
     fn from(error: BackupError) -> Self {
         match error {
-            BackupError::Refused(_) | BackupError::Damaged(_) => Self::new(Exit::Refused, error),
+            BackupError::Refused(_) | BackupError::Unusable(_) | BackupError::Damaged(_) => {
+                Self::new(Exit::Refused, error)
+            }
             BackupError::Log(LogError::Unavailable { .. }) | BackupError::Topics(TopicsError::Unreachable { .. }) => {
                 Self::new(Exit::Unreachable, error)
             }

@@ -78,6 +78,8 @@ hotspare join --yes --server http://node-4:7401 --token-file admin.token
 hotspare state export backup --config hotspare.toml
 hotspare state inspect backup
 hotspare state import backup --config new.toml
+hotspare state import backups --config second.toml --dry-run --max-backup-age 25h --out rehearsal
+hotspare state import backups --config second.toml --lost-at 2026-03-01T14:05:00Z
 hotspare recompute --config corrected.toml --since 2026-03-01T06:00Z --until 2026-03-01T12:00Z --out corrected.jsonl
 hotspare reset-device meter-7 --token-file admin.token
 hotspare forget-device freezer-7 freezer-8 --reason scrapped --token-file admin.token

@@ -34,6 +34,7 @@ mod generate;
 mod help;
 mod hints;
 mod history;
+mod import;
 mod kafka;
 mod local;
 mod members;
@@ -46,6 +47,7 @@ mod progress;
 mod receivers;
 mod recompute;
 mod recover;
+mod report_files;
 mod signals;
 mod sizing;
 mod state;
@@ -105,8 +107,8 @@ fn run(arguments: Arguments, mut parser: clap::Command, out: &mut dyn Write, err
         Command::Alarms { config, command } if command.send_test => {
             receivers::send_test(&command, &config.load()?, out, err)
         }
-        Command::Alarms { config, command: alarms::AlarmsArgs { resolve_cluster: Some(name), force, .. } } => {
-            receivers::resolve_cluster(&name, force, &config.load()?, out, err)
+        Command::Alarms { config, command: ref args @ alarms::AlarmsArgs { resolve_cluster: Some(ref name), .. } } => {
+            receivers::resolve_cluster(name, args, &config.load()?, out, err)
         }
         Command::Alarms { config, command } => {
             let reads_topic = command.follow || command.since.is_some();
@@ -131,7 +133,7 @@ fn run(arguments: Arguments, mut parser: clap::Command, out: &mut dyn Write, err
         }
         Command::State { config, command } => match command {
             StateCommand::Inspect { path } => state::inspect(&path, out),
-            StateCommand::Kafka(command) => state::run(&command, &config.load()?, out, confirm),
+            StateCommand::Kafka(command) => state::run(&command, &config.load()?, out, err, confirm),
         },
         Command::UnsafeRecover { config, command } => block_on(recover::run(command, &config.load()?, out)),
         Command::Recompute { config, command } => recompute::run(command, &config.load()?, err),

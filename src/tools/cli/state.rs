@@ -9,13 +9,14 @@ use hotspare_api::operations::{InputEdge, parse_partition};
 use hotspare_config::Config;
 use hotspare_kafka::KafkaLog;
 use hotspare_maintenance::backup;
-use hotspare_maintenance::backup::{BackupError, Manifest, Plan, ResumeAt};
+use hotspare_maintenance::backup::{BackupError, Manifest, Plan};
 use hotspare_os::failpoints;
 use hotspare_replica::checkpoint::CheckpointFile;
-use hotspare_types::{Offset, PartitionId, WallTime};
+use hotspare_types::{PartitionId, WallTime};
 use hotspare_windows::changelog::Counters;
 
 use crate::failure::{CommandResult, Failure};
+use crate::import::ImportArgs;
 use crate::table::list;
 
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -39,7 +40,9 @@ pub(crate) enum KafkaCommand {
     /// Write a backup into the empty changelog of a new cluster, before its nodes start.
     ///
     /// The input resumes after the last consumed record. This also works with a mirrored input topic.
-    Import(ImportArgs),
+    ///
+    /// With --dry-run it is a rehearsal: it checks the backup and the mirror, and estimates how long the import would take.
+    Import(Box<ImportArgs>),
     /// Write a checkpoint into a lost changelog, when no node has the state in memory.
     Reseed {
         /// A checkpoint file, a folder of checkpoints, a data folder or a backup. Default: node.data_dir.
@@ -58,23 +61,6 @@ pub(crate) enum KafkaCommand {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct ImportArgs {
-    /// The folder that `hotspare state export` wrote.
-    folder: PathBuf,
-    /// Resume these partitions at these offsets, for example 0=1500,1=1320.
-    #[arg(long, value_name = "P=OFFSET", value_delimiter = ',', value_parser = parse_offset)]
-    offsets: Vec<(PartitionId, Offset)>,
-    /// Resume at the first record of this time or later, for example 2026-03-01T00:00:00Z.
-    #[arg(long, conflicts_with = "group")]
-    time: Option<jiff::Timestamp>,
-    /// Resume at the offsets of this consumer group, for example offsets that a mirror has translated.
-    #[arg(long)]
-    group: Option<String>,
-    #[command(flatten)]
-    confirm: ConfirmArgs,
-}
-
-#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RecoverArgs {
     /// Only this partition. Can be repeated.
     #[arg(long, value_name = "P", value_parser = parse_partition)]
@@ -84,19 +70,13 @@ pub(crate) struct RecoverArgs {
 }
 
 #[derive(Clone, Copy, Debug, clap::Args)]
-struct ConfirmArgs {
+pub(crate) struct ConfirmArgs {
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
     /// Only show what would happen.
     #[arg(long)]
-    dry_run: bool,
-}
-
-fn parse_offset(text: &str) -> Result<(PartitionId, Offset), &'static str> {
-    let parse =
-        |(partition, offset): (&str, &str)| Some((PartitionId(partition.parse().ok()?), Offset(offset.parse().ok()?)));
-    text.split_once('=').and_then(parse).ok_or("write the partition and the offset, for example 0=1500")
+    pub(crate) dry_run: bool,
 }
 
 fn refuse(why: &str) -> CommandResult {
@@ -107,6 +87,7 @@ pub(crate) fn run(
     command: &KafkaCommand,
     config: &Config,
     out: &mut dyn Write,
+    err: &mut dyn Write,
     ask: fn(&str) -> bool,
 ) -> CommandResult {
     if config.drill.enabled
@@ -121,11 +102,8 @@ pub(crate) fn run(
             backup::export(&log, config, folder)?;
             return summarize(folder, out);
         }
-        KafkaCommand::Import(args) => (
-            backup::plan_import(&log, config, &args.folder, &resume_at(args, config)?)?,
-            args.confirm,
-            "Import this backup?",
-        ),
+        KafkaCommand::Import(args) if args.confirm.dry_run => return args.rehearse(&log, config, out, err),
+        KafkaCommand::Import(args) => (args.plan(&log, config)?.0, args.confirm, "Import this backup?"),
         KafkaCommand::Reseed { path, common } => (
             backup::plan_reseed(&log, config, path.as_deref(), &common.partition)?,
             common.confirm,
@@ -165,23 +143,6 @@ fn execute(plan: Plan, log: &KafkaLog, config: &Config, out: &mut dyn Write) -> 
         "these partitions still have no state: {}. Repair: run the command on a node that held them",
         unrepaired.join(", ")
     ))
-}
-
-fn resume_at(args: &ImportArgs, config: &Config) -> Result<ResumeAt, BackupError> {
-    let with_offsets = |group: &String| {
-        let admin = config.kafka_admin();
-        let mut all = std::collections::BTreeMap::new();
-        for topic in config.find_inputs(&config.input, |names| admin.list_topics(names))?.keys() {
-            let offsets = admin.group_offsets(group, topic)?.into_iter();
-            all.extend(offsets.map(|(number, offset)| (hotspare_types::InputPartition::new(topic, number.0), offset)));
-        }
-        Ok::<_, hotspare_kafka::LogError>((group.clone(), all))
-    };
-    Ok(ResumeAt {
-        offsets: args.offsets.iter().copied().collect(),
-        time_ms: args.time.map(jiff::Timestamp::as_millisecond),
-        group: args.group.as_ref().map(with_offsets).transpose()?,
-    })
 }
 
 /// Verifies a new backup, and describes it in one line.

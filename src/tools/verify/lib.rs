@@ -24,6 +24,7 @@ pub mod feed;
 pub mod librdkafka;
 pub mod observer;
 pub mod recompute;
+pub mod replay_speed;
 mod scratch;
 pub mod verify;
 pub mod worker;

@@ -151,6 +151,7 @@ fn the_guides_route_notifies_by_severity_and_site_until_the_cluster_is_retired()
     let resolve = ["alarms", "--config", &config, "--resolve-cluster", &name];
     assert!(tokens.ok(&cluster, 1, &resolve).contains("resolved 0 of 4"));
     cluster.nodes[0].kill9();
-    assert!(tokens.ok(&cluster, 0, &[&resolve[..], &["--force"]].concat()).contains("resolved 4 of 4"));
+    let forced = [&resolve[..], &["--force", "--set", "delivery.resend_interval=1s"]].concat();
+    assert!(tokens.ok(&cluster, 0, &forced).contains("resolved 4 of 4"));
     assert_eq!(alertmanager.firing("device").unwrap(), ["test"]);
 }

@@ -65,6 +65,55 @@ fn an_interrupted_import_can_be_repeated_until_the_changelog_is_in_use() {
 }
 
 #[test]
+fn of_a_folder_the_newest_usable_backup_is_imported_and_a_rerun_keeps_it() {
+    let (mut operator, mut readings) = (Operator::new(), Readings::default());
+    let (mut old, mut new) = exported(&mut operator, &mut readings);
+    let export = |name: &str| operator.run(&format!("hotspare state export all/{name} --config hotspare.toml"), 0, &[]);
+    operator.run("mkdir -p all/incomplete && mv backup all/oldest", 0, &[]);
+    export("usable");
+    export("damaged");
+    operator.run("truncate -s -9 all/damaged/1/*", 0, &[]);
+    let import = "hotspare state import all --config new.toml";
+    operator.run(import, 3, &["no backup in \"all\" is usable", "all/oldest"]);
+    mirror(&old, &new, 0);
+    readings.feed(&mut old, 100);
+    export("ahead");
+    let killed = format!("HOTSPARE_FAILPOINTS=after_reseed_commit=kill@4 {import} --set active.commit_entries_max=2");
+    let skipped = ["skipped \"all/incomplete", "skipped \"all/ahead", "skipped \"all/damaged"];
+    operator.run(&killed, 137, &[&skipped[..], &["backup \"all/usable\"", "partition 0: done"]].concat());
+    mirror(&old, &new, 150);
+    operator.run(&format!("mv all/usable away && {import}"), 3, &["has begun with", "put it back"]);
+    operator.run(&format!("mv away all/back && {import}"), 0, &["backup \"all/back\"", "partition 1: done"]);
+    new.nodes[0].start();
+    readings.assert_exact(&mut new, &[]);
+}
+
+#[test]
+fn a_rehearsal_judges_its_limits_and_the_mirror_and_writes_only_its_report() {
+    let mut operator = Operator::new();
+    let (old, new) = exported(&mut operator, &mut Readings::default());
+    let rehearse = |flags: &str, code, part: &str, verdict: &str| {
+        operator.run(&format!("{IMPORT} --dry-run --out report {flags}"), code, &[part]);
+        let read = |name: &str| std::fs::read_to_string(operator.path("report").join(name)).expect("a report");
+        assert_eq!(read("report.json").parse::<serde_json::Value>().expect("JSON")["verdict"], verdict);
+        assert!(read("report.html").contains(&format!("Verdict: <strong class=\"{verdict}\">")));
+        assert_eq!(read("junit.xml").contains("<failure"), verdict == "fail");
+    };
+    rehearse("", 3, "does not have the last consumed records", "fail");
+    mirror(&old, &new, 30);
+    rehearse("--max-records 100 --max-backup-age 1h --max-replay-time 1h", 0, "100 records to replay", "pass");
+    rehearse("--max-records 99", 6, "fail: there are 100 records", "fail");
+    rehearse("--max-backup-age 1ms", 6, "fail: the backup is", "fail");
+    rehearse("--max-mirror-lag 1h", 6, "fail: the newest input record is of 2024-01-01T00:00:00", "fail");
+    operator.run(&format!("{IMPORT} --max-records 1"), 2, &["--dry-run"]);
+    operator.run(&format!("{IMPORT} --lost-at 2999-01-01"), 2, &["in the future"]);
+    mirror(&old, &new, 140);
+    rehearse("", 6, "fail: 20 records from 2024-01-01T00:00:00", "fail");
+    assert!(!new.broker.topics().contains_key(&new.changelog_topic()));
+    operator.run(IMPORT, 0, &["warning: 20 records from 2024-01-01T00:00:00", "partition 1: done"]);
+}
+
+#[test]
 fn an_import_names_what_is_damaged_foreign_or_inexact_and_writes_nothing() {
     let mut operator = Operator::new();
     let (old, new) = exported(&mut operator, &mut Readings::default());
@@ -103,6 +152,6 @@ fn an_import_names_what_is_damaged_foreign_or_inexact_and_writes_nothing() {
     import(&format!("--group {} --offsets 1=70 --dry-run", new.name), 0, "up to 8 records are counted twice");
 
     mirror(&old, &new, 30);
-    import("", 3, "more than once, before offsets 70 and 190");
+    import("--dry-run", 6, "offset 70, exactly");
     assert!(!new.broker.topics().contains_key(&new.changelog_topic()));
 }

@@ -31,9 +31,12 @@ fn write_layer(log: &dyn Log, id: LayerId, bytes: &[u8]) -> Result<(), LogError>
     })
 }
 
+fn seal_record(seal: &Seal) -> OwnedRecord {
+    record(Key::Seal(seal.version(), Uuid::new_v4()), Some(json!(seal).to_string().as_bytes()))
+}
+
 fn write_seal(log: &dyn Log, seal: &Seal) -> Result<(), LogError> {
-    let record = record(Key::Seal(seal.version(), Uuid::new_v4()), Some(json!(seal).to_string().as_bytes()));
-    block_on(log.append(Topic::Devices, &[record]))
+    block_on(log.append(Topic::Devices, &[seal_record(seal)]))
 }
 
 impl TableTopic {
@@ -84,6 +87,12 @@ impl TableTopic {
             }
         }
         self.refresh(log, true).map(drop)
+    }
+
+    /// Makes this the seal that counts for its version.
+    pub fn replace_seal(&self, log: &dyn Log, seal: &Seal) -> Result<(), LogError> {
+        let old = self.seals.get(&seal.version()).into_iter().flatten().rev().map(|it| record(it.key, None));
+        block_on(log.append(Topic::Devices, &Vec::from_iter([seal_record(seal)].into_iter().chain(old))))
     }
 
     /// Deletes what neither a partition nor `verify` needs, including the layers of writers that have died or lost.

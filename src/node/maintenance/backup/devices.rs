@@ -2,8 +2,11 @@
 
 use std::path::Path;
 
-use hotspare_device_table::{Catalog, TableTopic, folder};
+use hotspare_device_table::{Catalog, Seal, TableTopic, folder};
 use hotspare_kafka::Log;
+use hotspare_types::WallTime;
+use hotspare_types::sensors::device_table::TableChange;
+use hotspare_types::units::age;
 use hotspare_windows::devices::TableId;
 
 use super::BackupError;
@@ -39,16 +42,40 @@ pub(super) fn read(backup: &Path, versions: &[TableId]) -> Result<Catalog, Backu
         return Ok(Catalog::default());
     }
     let path = backup.join(folder::NAME);
-    let catalog = folder::read(&path).map_err(|error| BackupError::Refused(format!("{path:?} is damaged: {error}")))?;
+    let catalog =
+        folder::read(&path).map_err(|error| BackupError::Unusable(format!("{path:?} is damaged: {error}")))?;
     if catalog.ids() != versions {
-        return Err(BackupError::Refused(format!("{path:?} is not the device table that was exported")));
+        return Err(BackupError::Unusable(format!("{path:?} is not the device table that was exported")));
     }
     Ok(catalog)
 }
 
-pub(super) fn import(log: &dyn Log, catalog: &Catalog) -> Result<(), BackupError> {
-    if catalog.newest().is_some() {
-        TableTopic::open(log)?.restore(log, catalog, &catalog.ids())?;
+/// Says which table a new cluster will use: the newest of the backup, or of the `topic` that a mirror has filled.
+pub(super) fn describe(backup: &Catalog, topic: &TableTopic, exported_at: WallTime, now: WallTime) -> Vec<String> {
+    let exported = backup.newest().map(|version| (&version.seal, "the backup"));
+    let mirrored = topic.seals().next_back().map(|seal| (seal, "its topic"));
+    let newest = exported.into_iter().chain(mirrored).max_by_key(|(seal, _)| seal.version());
+    let mut lines = Vec::from_iter(newest.map(|(seal, source)| {
+        let TableChange { version, rows, at, .. } = seal.change;
+        let age = age(now.ms_since(at));
+        format!("device table: version {version} with {rows} rows, from {source}, last changed at {at} ({age} ago)")
+    }));
+    if mirrored.map(|(seal, _)| seal.version()) < exported.map(|(seal, _)| seal.version()).or(Some(0)) {
+        lines.push(format!(
+            "warning: changes of the device table after the backup of {exported_at} ({} ago) are lost, because no mirror has \
+             copied them. Repair: mirror the table's topic, or apply them again",
+            age(now.ms_since(exported_at))
+        ));
     }
-    Ok(())
+    lines
+}
+
+/// Writes the versions of a backup, and the `seals` that replace those of the topic.
+pub(super) fn import(log: &dyn Log, catalog: &Catalog, seals: &[Seal]) -> Result<(), BackupError> {
+    if catalog.newest().is_none() && seals.is_empty() {
+        return Ok(());
+    }
+    let mut topic = TableTopic::open(log)?;
+    topic.restore(log, catalog, &catalog.ids())?;
+    Ok(seals.iter().try_for_each(|seal| topic.replace_seal(log, seal))?)
 }

@@ -1,96 +1,237 @@
 //! Plans the import of a backup into the empty changelog of a new cluster.
 
+mod report;
+
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
+use hotspare_device_table::TableTopic;
 use hotspare_kafka::{ClusterDescription, Log};
 use hotspare_machine::state_machine::MachineSettings as _;
+use hotspare_os::wall_clock_ms;
 use hotspare_replica::checkpoint::CheckpointFile;
-use hotspare_types::{Epoch, PartitionId};
-use hotspare_windows::changelog::{Counters, Origin, Progress, Receipt, Receipts};
+use hotspare_types::{Epoch, Offset, PartitionId, WallTime};
+use hotspare_windows::changelog::{Counters, ImportSource, Origin, Progress, Receipt, Receipts};
 use hotspare_windows::settings::Settings;
 
 use super::changelog::newest_commit;
-use super::manifest::Manifest;
+use super::history::{LastCommit, last_commits};
+use super::manifest::{Manifest, PartitionFile};
 use super::plan::{Plan, Step};
 use super::resume::{ResumeAt, ResumePoint, SourcePosition};
-use super::{BackupError, settings_of};
+use super::survey::{Copies, Survey};
+use super::{BackupError, devices, settings_of};
 use crate::topics;
 
+/// With the backup's checksum, this names the import in the commits that it writes.
+pub(super) const WRITER: &str = "hotspare state import of backup ";
+
+#[derive(Clone, Debug, Default)]
+pub struct ImportOptions {
+    pub resume: ResumeAt,
+    /// When the backed-up cluster was lost.
+    pub lost_at: Option<WallTime>,
+    /// Whether to read the input even if the import does not need to.
+    pub is_rehearsal: bool,
+}
+
+/// The input that a partition has to replay.
+#[derive(Clone, Debug)]
+pub struct Backlog {
+    pub partition: PartitionId,
+    pub offsets: Range<Offset>,
+    pub records: u64,
+}
+
+/// What a rehearsal judges.
+#[derive(Debug, Default)]
+pub struct Findings {
+    pub backup: PathBuf,
+    pub exported_at: WallTime,
+    /// The time of the newest input record.
+    pub newest: Option<WallTime>,
+    pub backlogs: Vec<Backlog>,
+    /// Describes the records that a mirror has copied twice, if both would count.
+    pub counted_twice: Option<String>,
+    /// How long it took to load the states of all partitions.
+    pub load_time: Duration,
+}
+
+/// Plans the partitions one after the other.
+struct Planner<'a> {
+    log: &'a dyn Log,
+    config: &'a Config,
+    manifest: &'a Manifest,
+    options: &'a ImportOptions,
+    topics: ClusterDescription,
+    last_commits: BTreeMap<PartitionId, LastCommit>,
+    /// The times that have to be found in the input, in ascending order.
+    times: &'a [WallTime],
+    /// For each version in the device topic: its time, and the input offset of that time in each partition.
+    table_offsets: Vec<(WallTime, Vec<Offset>)>,
+    oldest_table_in_force: u64,
+    /// The time of the newest record from before the loss.
+    newest_before_loss: Option<WallTime>,
+    copies: Option<Copies>,
+    plan: Plan,
+    findings: Findings,
+}
+
 /// Checks the whole backup against the configured cluster, and finds where each partition resumes its input.
-///
-/// # Errors
-/// The backup is damaged or does not fit, the changelog is in use, an input position is unknown, or Kafka does not respond.
-pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &ResumeAt) -> Result<Plan, BackupError> {
-    let manifest = Manifest::read(folder)?;
+pub(super) fn plan_backup(
+    log: &dyn Log,
+    config: &Config,
+    folder: &Path,
+    manifest: &Manifest,
+    options: &ImportOptions,
+) -> Result<(Plan, Findings), BackupError> {
     let files = manifest.open_files(folder)?;
+    let plan = Plan { devices: manifest.open_devices(folder)?, ..Plan::default() };
     let topics = topics::ensure(config, false)?.found;
     let all = files.iter().map(|checkpoint| rebased_settings(config, checkpoint)).collect::<Result<Vec<_>, _>>()?;
-    check_inputs(&topics, &all, resume)?;
-    let writer = format!("hotspare state import of backup {}", manifest.checksum());
-    let mut plan = Plan::default();
-    plan.add_devices(&manifest, folder)?;
+    check_inputs(&topics, &all, &options.resume)?;
+    let table = if config.devices.is_empty() { TableTopic::default() } else { TableTopic::open(log)? };
+    let last_commits = last_commits(config, &files);
+    let changes = || table.seals().map(|seal| seal.change.at);
+    let mut times = Vec::from_iter(changes().chain(options.lost_at).chain(last_commits.values().map(|it| it.at)));
+    times.sort_unstable();
+    let mut planner = Planner {
+        log,
+        config,
+        manifest,
+        options,
+        topics,
+        last_commits,
+        times: &times,
+        table_offsets: changes().map(|at| (at, Vec::new())).collect(),
+        oldest_table_in_force: u64::MAX,
+        newest_before_loss: None,
+        copies: None,
+        plan,
+        findings: Findings {
+            backup: folder.into(),
+            exported_at: WallTime(manifest.created_at_ms),
+            ..Findings::default()
+        },
+    };
     for ((checkpoint, entry), settings) in files.into_iter().zip(&manifest.partitions).zip(all) {
-        let (partition, progress) = (checkpoint.header.partition, checkpoint.progress::<Counters>()?);
-        let input_topic_id = topics.topics.get(settings.topic()).map_or("", |topic| &topic.id);
+        planner.add(checkpoint, entry, settings)?;
+    }
+    if planner.plan.steps.iter().any(|step| !step.keeps_facts) {
+        planner.move_table_switches(&table);
+    }
+    planner.report(&table);
+    Ok((planner.plan, planner.findings))
+}
+
+impl Planner<'_> {
+    fn add(&mut self, file: CheckpointFile, entry: &PartitionFile, settings: Arc<Settings>) -> Result<(), BackupError> {
+        let Self { log, config, manifest, options, .. } = *self;
+        let (partition, progress) = (file.header.partition, file.progress::<Counters>()?);
+        let input_topic_id = self.topics.topics.get(settings.topic()).map(|it| it.id.clone()).unwrap_or_default();
         settings.input_of(partition).into_iter().for_each(|input| log.inputs().set(partition, input));
+        let writer = format!("{WRITER}{}", manifest.checksum());
         let found = check_unused(log, config, partition, &writer)?;
-        let exported = checkpoint.header.origin.clone().unwrap_or_default();
+        let exported = file.header.origin.clone().unwrap_or_default();
         let source = SourcePosition {
             next: progress.next_input_offset,
             is_same_topic: !input_topic_id.is_empty() && input_topic_id == exported.input_topic_id,
             fingerprint: entry.fingerprint.as_ref(),
         };
-        let ResumePoint { offset, warning } = match settings.is_retired() {
-            true => ResumePoint { offset: source.next, warning: None },
-            false => resume.resolve(log, partition, &source)?,
-        };
-        let is_exact = warning.is_none();
-        let verdict = warning.map_or_else(
-            || ", exactly after the last consumed record".to_owned(),
-            |text| format!("\n  warning: {text}"),
-        );
-        plan.lines.push(format!(
-            "partition {partition}: {} entries; the input resumes at offset {offset}{verdict}",
-            progress.entries
-        ));
-        let keeps_offsets = is_exact && source.is_same_topic;
+        let (ResumePoint { offset, warning }, survey) = self.read_input(partition, &source, &settings)?;
+        self.report_partition(partition, progress.entries, offset, warning.as_deref());
+        let keeps_offsets = warning.is_none() && source.is_same_topic;
         // Drop the receipts if the cluster name changes: an active recognizes only the outputs of its own transactional id, which
         // contains that name.
-        let keeps_receipts = is_exact && manifest.cluster == config.cluster.name;
+        let keeps_receipts = warning.is_none() && manifest.cluster == config.cluster.name;
+        let receipts =
+            if keeps_receipts { valid_receipts(config, &self.topics, exported.receipts) } else { Receipts::default() };
+        // With a receipt, the replay skips the events that the alarm topic has.
+        let repeats_events = receipts.alarms.is_none() && !settings.alarms().is_empty() && !settings.is_retired();
+        let history_until = self.history_end(partition, &input_topic_id, &survey).filter(|_| repeats_events);
+        let imported_from = (history_until.is_some() || options.lost_at.is_some()).then(|| ImportSource {
+            cluster: manifest.cluster.clone(),
+            kafka_cluster_id: file.header.kafka_cluster_id.clone(),
+            is_lost: options.lost_at.is_some() && !file.header.kafka_cluster_id.is_empty(),
+        });
         let origin = Origin {
-            node: writer.clone(),
-            input_topic_id: input_topic_id.to_owned(),
+            node: writer,
+            input_topic_id,
             input_leader_epoch: exported.input_leader_epoch.filter(|_| keeps_offsets),
             begun_anew_at: progress.commit + 1,
-            receipts: if keeps_receipts {
-                valid_receipts(config, &topics, exported.receipts)
-            } else {
-                Receipts::default()
-            },
+            receipts,
+            imported_from,
             ..Origin::default()
         };
-        // Write the imported commit with epoch 0, because the epochs of a new cluster start at 1.
-        let progress = Progress { epoch: Epoch(0), next_input_offset: offset, ..progress };
-        let checkpoint = Some(checkpoint);
-        let mut step = Step { partition, found, checkpoint, settings, progress, origin, keeps_facts: keeps_offsets };
+        let mut step = Step {
+            partition,
+            found,
+            checkpoint: Some(file),
+            settings,
+            // The epochs of a new cluster start at 1.
+            progress: Progress { epoch: Epoch(0), next_input_offset: offset, ..progress },
+            origin,
+            keeps_facts: keeps_offsets,
+            history_until: history_until.filter(|until| *until > offset),
+        };
         // Load the checkpoint now, so that an entry that this version cannot decode fails the import before anything is written.
-        step.load()?;
-        plan.steps.push(step);
+        let began_at = Instant::now();
+        let table = step.load()?.table_in_force();
+        self.findings.load_time += began_at.elapsed();
+        self.oldest_table_in_force = self.oldest_table_in_force.min(table.map_or(u64::MAX, |id| id.version));
+        self.plan.steps.push(step);
+        Ok(())
     }
-    if plan.steps.iter().any(|step| !step.keeps_facts) {
-        plan.devices.forget_offsets();
+
+    /// Finds where the partition resumes, and surveys the input from there on if anything depends on it.
+    fn read_input<'s>(
+        &mut self,
+        partition: PartitionId,
+        source: &SourcePosition<'_>,
+        settings: &Settings,
+    ) -> Result<(ResumePoint, Survey<'s>), BackupError>
+    where
+        Self: 's,
+    {
+        let Self { log, options, .. } = *self;
+        let mut survey = Survey::new(self.times, WallTime(wall_clock_ms()));
+        let mut point = ResumePoint { offset: source.next, warning: None };
+        if !settings.is_retired() {
+            point = options.resume.resolve(log, partition, source, &mut survey)?;
+            if !source.is_same_topic || point.warning.is_some() || options.lost_at.is_some() || options.is_rehearsal {
+                survey.cover(log, partition, point.offset)?;
+            }
+        }
+        let Self { findings, copies, .. } = self;
+        let (offsets, records) = (point.offset..survey.whole.end, survey.whole.records);
+        findings.backlogs.push(Backlog { partition, offsets, records });
+        findings.newest = findings.newest.max(survey.whole.newest);
+        *copies = copies.iter().copied().chain(survey.copies.filter(|_| !source.is_same_topic)).reduce(Copies::merge);
+        let before_loss = options.lost_at.filter(|_| !source.is_same_topic).and_then(|at| survey.before(at).newest);
+        self.newest_before_loss = self.newest_before_loss.max(before_loss);
+        self.table_offsets.iter_mut().for_each(|(at, offsets)| offsets.push(survey.before(*at).end));
+        Ok((point, survey))
     }
-    if plan.steps.iter().any(|step| step.origin.receipts.output.is_none()) {
-        plan.lines.push(format!(
-            "note: if cluster \"{}\" kept running after the export, the windows that it has published since are published again, to \"{}\"",
-            manifest.cluster,
-            config.topics.output()
-        ));
+
+    /// The end of the input that the old cluster may have processed, if that is known.
+    fn history_end(&self, partition: PartitionId, input_topic_id: &str, survey: &Survey<'_>) -> Option<Offset> {
+        match self.last_commits.get(&partition) {
+            Some(last) if last.input_topic_id == input_topic_id => Some(last.next_input),
+            last => last.map(|last| last.at).or(self.options.lost_at).map(|at| survey.before(at).end),
+        }
     }
-    Ok(plan)
+
+    /// The versions of the table name offsets of the old input. Those that a mirror has copied become due at their times instead.
+    fn move_table_switches(&mut self, table: &TableTopic) {
+        self.plan.devices.forget_offsets();
+        let all = table.seals().zip(std::mem::take(&mut self.table_offsets));
+        let pending = all.filter(|(seal, _)| seal.version() > self.oldest_table_in_force);
+        self.plan.seals = pending.map(|(seal, (_, offsets))| seal.due_at(offsets)).collect();
+    }
 }
 
 /// Checks that the partitions of the input topics match the backup and `--offsets`.

@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::BackupError;
 use super::fingerprint::Fingerprint;
 
-const FILE: &str = "manifest.json";
+pub(super) const FILE: &str = "manifest.json";
 const FORMAT: u64 = 1;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -59,7 +59,7 @@ impl Manifest {
     /// The manifest is missing, damaged or of a newer format.
     pub fn read(folder: &Path) -> Result<Self, BackupError> {
         let path = folder.join(FILE);
-        let refused = |why: String| BackupError::Refused(format!("\"{}\" {why}", path.display()));
+        let refused = |why: String| BackupError::Unusable(format!("\"{}\" {why}", path.display()));
         let damaged = |error: serde_json::Error| refused(format!("is damaged: {error}"));
         let bytes = fs::read(&path)
             .map_err(|error| refused(format!("cannot be read, so this is not a finished export: {error}")))?;
@@ -96,7 +96,7 @@ impl Manifest {
             {
                 return Ok(loaded);
             }
-            Err(BackupError::Refused(format!(
+            Err(BackupError::Unusable(format!(
                 "\"{}\" is not the file that was exported for partition {partition}: it holds partition {} of cluster \"{}\" at \
                  changelog offset {}",
                 loaded.path.display(),

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
-use hotspare_device_table::Catalog;
+use hotspare_device_table::{Catalog, Seal};
 use hotspare_kafka::{Log, LogError, Message, Topic};
 use hotspare_machine::changelog::RESEED_KEY;
 use hotspare_os::task::block_on;
 use hotspare_replica::checkpoint::CheckpointFile;
 use hotspare_replica::reseed::{Limits, reseed_offline};
 use hotspare_replica::restore::load_checkpoint;
-use hotspare_types::PartitionId;
+use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::changelog::{Origin, Progress, VERSION};
 use hotspare_windows::settings::Settings;
 use hotspare_windows::store::Store;
@@ -35,6 +35,8 @@ pub struct Plan {
     pub(super) steps: Vec<Step>,
     /// It is written before the states that name it.
     pub(super) devices: Catalog,
+    /// The versions that a mirror has copied, with offsets of the mirrored input.
+    pub(super) seals: Vec<Seal>,
 }
 
 /// The planned write of one partition's state. The state is loaded on demand, so only one partition is in memory at a time.
@@ -51,6 +53,8 @@ pub(super) struct Step {
     pub(super) origin: Origin,
     /// Whether the input offsets in the checkpoint's facts are still valid.
     pub(super) keeps_facts: bool,
+    /// The input before this offset pages nobody.
+    pub(super) history_until: Option<Offset>,
 }
 
 impl Plan {
@@ -68,6 +72,16 @@ impl Plan {
             ));
         }
         Ok(())
+    }
+
+    /// The state that the plan would write, with its device table. `None` if the plan leaves the partition alone.
+    pub fn state(&mut self, partition: PartitionId) -> Result<Option<Store>, BackupError> {
+        let Some(step) = self.steps.iter_mut().find(|step| step.partition == partition) else { return Ok(None) };
+        let mut store = step.load()?;
+        if let Some(id) = store.missing_table() {
+            store.supply_table(self.devices.get(id).map(|version| version.table.clone()).unwrap_or_default());
+        }
+        Ok(Some(store))
     }
 
     /// Creates the missing topics, writes the partitions one after the other, and reports each new commit to `done`.
@@ -93,7 +107,7 @@ impl Plan {
         self.steps.iter().for_each(|step| step.await_leaders(log, deadline));
         self.steps.iter().try_for_each(|step| step.check_unchanged(log))?;
         self.steps.iter().filter(|step| step.found.is_none()).try_for_each(|step| step.mark_unfinished(log))?;
-        super::devices::import(log, &self.devices)?;
+        super::devices::import(log, &self.devices, &self.seals)?;
         let limits = Limits {
             entries: usize::try_from(config.active.commit_entries_max).unwrap_or(usize::MAX),
             bytes: usize::try_from(config.active.commit_bytes_max.get()).unwrap_or(usize::MAX),
@@ -118,6 +132,9 @@ impl Step {
         let invalid = |error| BackupError::Refused(format!("partition {}: {error}", self.partition));
         if !self.keeps_facts {
             store.rebase_facts();
+        }
+        if let Some(until) = self.history_until {
+            store.reopen_history(until);
         }
         let progress = Progress {
             digest: store.digest(),

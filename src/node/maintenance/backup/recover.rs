@@ -134,7 +134,16 @@ pub fn plan_discard(
             },
             ..Origin::default()
         };
-        plan.steps.push(Step { partition, found, checkpoint: None, settings, progress, origin, keeps_facts: false });
+        plan.steps.push(Step {
+            partition,
+            found,
+            checkpoint: None,
+            settings,
+            progress,
+            origin,
+            keeps_facts: false,
+            history_until: None,
+        });
     }
     Ok(plan)
 }
@@ -247,7 +256,16 @@ fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: Partition
     origin.cluster_id = newest_origin.map(|origin| origin.cluster_id.clone()).unwrap_or_default();
     "hotspare state reseed".clone_into(&mut origin.node);
     let found = newest.map(|newest| newest.progress);
-    Ok(Step { partition, found, checkpoint: Some(checkpoint), settings, progress, origin, keeps_facts: true })
+    Ok(Step {
+        partition,
+        found,
+        checkpoint: Some(checkpoint),
+        settings,
+        progress,
+        origin,
+        keeps_facts: true,
+        history_until: None,
+    })
 }
 
 fn published_since(

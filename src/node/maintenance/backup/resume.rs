@@ -8,6 +8,7 @@ use hotspare_types::{InputPartition, Offset, PartitionId};
 
 use super::BackupError;
 use super::fingerprint::Fingerprint;
+use super::survey::Survey;
 
 /// The input positions that the operator chose. By default, a partition resumes after its last consumed record.
 #[derive(Clone, Debug, Default)]
@@ -41,17 +42,18 @@ impl ResumeAt {
         log: &dyn Log,
         partition: PartitionId,
         source: &SourcePosition<'_>,
+        survey: &mut Survey<'_>,
     ) -> Result<ResumePoint, BackupError> {
-        let exact = exact_offset(log, partition, source)?;
+        let exact = exact_offset(log, partition, source, survey)?;
         let offset = self.chosen(log, partition)?.map_or_else(|| exact.clone(), Ok).map_err(|why| {
-            BackupError::Refused(format!(
+            BackupError::Unusable(format!(
                 "partition {partition}: {why}. Repair: if a mirror is behind, wait for it; otherwise choose where to resume with \
                  --offsets, --time or --group"
             ))
         })?;
         let (first, end) = log.bounds(Topic::Input, partition)?;
         if !(first..=end).contains(&offset) {
-            return Err(BackupError::Refused(format!(
+            return Err(BackupError::Unusable(format!(
                 "partition {partition} would resume at offset {offset}, but the input has offsets {first} to {end}. \
                  Repair: choose an offset in that range with --offsets"
             )));
@@ -93,6 +95,7 @@ fn exact_offset(
     log: &dyn Log,
     partition: PartitionId,
     source: &SourcePosition<'_>,
+    survey: &mut Survey<'_>,
 ) -> Result<Result<Offset, String>, LogError> {
     if source.is_same_topic {
         return Ok(Ok(source.next));
@@ -105,11 +108,5 @@ fn exact_offset(
         let why = "the last consumed records were already gone at the time of the export";
         return Ok(if is_unread { Ok(Offset(0)) } else { Err(why.to_owned()) });
     };
-    Ok(match fingerprint.find(log, partition)?[..] {
-        [] => Err("the input topic does not have the last consumed records with their timestamps".to_owned()),
-        [offset] => Ok(offset),
-        [one, other, ..] => Err(format!(
-            "the input topic has the last consumed records more than once, before offsets {one} and {other}"
-        )),
-    })
+    fingerprint.find(log, partition, survey)
 }

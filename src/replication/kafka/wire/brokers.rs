@@ -308,7 +308,7 @@ impl Brokers {
     ) -> Result<BTreeMap<String, u32>, RequestError> {
         let response = match names {
             Some(names) => self.metadata(names).await?,
-            None => Arc::new(self.call_any(&MetadataRequest::default().with_topics(None)).await?),
+            None => Arc::new(self.all_topics().await?),
         };
         let mut counts = BTreeMap::new();
         for topic in &response.topics {
@@ -322,6 +322,11 @@ impl Brokers {
             }
         }
         Ok(counts)
+    }
+
+    /// The metadata of all topics that this client may describe.
+    pub(crate) async fn all_topics(self: &Arc<Self>) -> Result<MetadataResponse, RequestError> {
+        self.call_any(&MetadataRequest::default().with_topics(None)).await
     }
 
     /// Checks that this client may read or write the topics that exist.

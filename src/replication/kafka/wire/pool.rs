@@ -125,7 +125,13 @@ impl Broker {
 
 impl Pool {
     pub(super) fn new(access: Arc<Access>, timeout: Duration) -> Arc<Self> {
-        Arc::new(Self { access, timeout, brokers: Mutex::default(), waiters: Arc::default(), quota_turn: Arc::default() })
+        Arc::new(Self {
+            access,
+            timeout,
+            brokers: Mutex::default(),
+            waiters: Arc::default(),
+            quota_turn: Arc::default(),
+        })
     }
 
     fn waiting(&self) -> usize {

@@ -40,7 +40,8 @@ pub enum Fact {
     SteadyAt,
     /// The longest recent gap in that traffic.
     UsualGap,
-    /// The end of the input when the partition started. It exists until the records before that offset are consumed.
+    /// The end of the input when the partition started, or of what an import replays. It exists until the records before that offset
+    /// are consumed.
     HistoryUntil,
     /// The input offset just before which [`Self::HistoryUntil`] was removed.
     HistoryEnded,

@@ -108,6 +108,16 @@ impl Store {
         self.flush();
     }
 
+    /// Makes the input before this offset history in a restored state, even if the state has had a history before.
+    pub fn reopen_history(&mut self, until: Offset) {
+        self.engine.change_time(|time, open| {
+            let unfinished = time.facts().get(Fact::HistoryUntil).map(Offset);
+            time.facts_mut().change(Fact::HistoryEnded, None, open);
+            time.set_history(unfinished.max(Some(until)), open);
+        });
+        self.flush();
+    }
+
     /// For replays that have no facts: the timestamp of the next record raises log time only up to `ceiling_ms`, and the record
     /// arrived at `arrival_ms` or later.
     pub fn assume_arrival(&mut self, ceiling_ms: i64, arrival_ms: i64) {

@@ -1,12 +1,12 @@
 //! Renders a drill report as a self-contained HTML page and as JUnit XML.
 
-use hotspare_cluster_core::drill::Verdict;
-use maud::{Markup, PreEscaped, html};
+use maud::{Markup, html};
 
 use super::report::{Baseline, Report, Sample, ScenarioReport};
 use super::results::compared;
 use super::scenario::{Measure, Scenario};
 use crate::html::{BLUE, GREEN, RED, bar_row, chart, document, header_cells, history};
+use crate::junit;
 
 impl Report {
     /// Renders the HTML page. `baseline` adds a column with the times of an earlier drill.
@@ -33,25 +33,18 @@ impl Report {
     /// Renders JUnit XML with one test case for each scenario.
     #[must_use]
     pub fn junit(&self) -> String {
-        let count = |verdict| self.scenarios.iter().filter(|result| result.verdict == verdict).count();
-        let xml = html! {
-            (PreEscaped("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"))
-            testsuite name={ "hotspare drill " (self.cluster) } tests=(self.scenarios.len())
-                failures=(count(Verdict::Fail)) errors=(count(Verdict::Unknown)) timestamp=(self.before.at) {
-                @for result in &self.scenarios {
-                    @let message = if self.detail.ends_with(&result.detail) { result.detail.clone() } else { format!("{}. {}", result.detail, self.detail) };
-                    @let seconds = result.samples.iter().filter_map(|sample| sample.whole_ms).fold(0.0, |sum, ms| sum + ms / 1000.0);
-                    "\n  "
-                    testcase name=(result.scenario.name()) time=(format!("{seconds:.1}")) {
-                        @if result.verdict == Verdict::Fail { failure message=(message) {} }
-                        @if result.verdict == Verdict::Unknown { error message=(message) {} }
-                    }
-                }
-                "\n"
-            }
-            "\n"
+        let case = |result: &ScenarioReport| junit::Case {
+            name: result.scenario.name(),
+            verdict: result.verdict,
+            message: if self.detail.ends_with(&result.detail) {
+                result.detail.clone()
+            } else {
+                format!("{}. {}", result.detail, self.detail)
+            },
+            seconds: result.samples.iter().filter_map(|sample| sample.whole_ms).fold(0.0, |sum, ms| sum + ms / 1000.0),
         };
-        xml.into_string()
+        let cases = Vec::from_iter(self.scenarios.iter().map(case));
+        junit::suite(&format!("hotspare drill {}", self.cluster), self.before.at, &cases)
     }
 
     fn samples(&self) -> impl Iterator<Item = (&ScenarioReport, &Sample)> {
