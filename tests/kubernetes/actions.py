@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
@@ -16,6 +17,8 @@ import yaml
 from monitoring import firing
 from pauses import Reader, run, say, wait_for
 from release import (
+    ADMIN,
+    CHART,
     PARTITIONS,
     PROGRAM,
     SELECTOR,
@@ -382,7 +385,18 @@ def backup(_: object) -> None:
             check(modes == {0o770, 0o660}, f"{export} is not for its user and group alone: {[oct(mode) for mode in modes]}")
 
 
-def restore(_: object) -> None:
+def rehearse(values: dict[str, object]) -> None:
+    """Installs only the rehearsal. It passes, and fails once the backup is too old."""
+    for limit, condition in ("1h", "Complete"), ("1s", "Failed"):
+        install(values | {"rehearsalJob.enabled": True, "rehearsalJob.limits.backupAge": limit})
+        kubectl("create", "job", "rehearsal", "--from=cronjob/hotspare-rehearsal")
+        kubectl("wait", f"--for=condition={condition}", "job/rehearsal", "--timeout=120s")
+        log = kubectl("logs", "job/rehearsal")
+        kubectl("delete", "job", "rehearsal", "--cascade=foreground")
+        check("the replay would take" in log and not pods(), f"the rehearsal has nodes, or no result: {log}")
+
+
+def restore(_: object, is_rehearsed: bool = False) -> None:
     """The release, its volumes and its topics are given up. A new cluster continues from the backup, with the open windows."""
 
     def windows() -> list[dict[str, object]]:
@@ -396,7 +410,11 @@ def restore(_: object) -> None:
     with backups(1):
         helm("uninstall", "hotspare", "--wait")
         kubectl("delete", "pods,pvc", "-l", SELECTOR, "--ignore-not-found")
-        install(Release.values | {"config.cluster.name": "k8s-restored", "restoreJob.enabled": True})
+        values = Release.values | {"config.cluster.name": "k8s-second" if is_rehearsed else "k8s-restored", "restoreJob.enabled": True}
+        if is_rehearsed:
+            rehearse(values)
+            values["restoreJob.lostAt"] = "now"
+        install(values)
         log = kubectl("logs", "job/hotspare-restore", "--all-containers")
         say(log)
         kubectl("delete", "job", "hotspare-restore", "--cascade=foreground")
@@ -404,6 +422,11 @@ def restore(_: object) -> None:
     rolled_out()
     wait_whole()
     check(windows() == before, "the open windows differ")
+    if is_rehearsed:
+        install(values)
+        check("hotspare-restore" not in kubectl("get", "jobs"), "a later upgrade imports again")
+        refusal = inside("env", f"KUBECONFIG={ADMIN}", "helm", "upgrade", "hotspare", CHART, "--reuse-values", "--set=rehearsalJob.enabled=true", check=False)
+        check("would remove the nodes" in refusal.stderr, f"a rehearsal replaces running nodes: {refusal.stderr}")
 
 
 def gone(_) -> None:
@@ -538,6 +561,12 @@ ACTIONS = {
     "scale-refused": Action("5→3 with two votes on the last pods", scale_refused, FIVE | {"config.cluster.name": "k8s-votes"}, is_own_cluster=True),
     "config-apply": Action("`helm upgrade` changes a rule, as in the manual", config_apply, {"config.cluster.name": "k8s-apply"}, is_own_cluster=True),
     "restore": Action("the chart's restore into a new cluster", restore, BACKUP | {"config.cluster.name": "k8s-lost"}, is_own_cluster=True),
+    "second-site": Action(
+        "the chart's rehearsal, and the upgrade that imports",
+        partial(restore, is_rehearsed=True),
+        BACKUP | {"config.cluster.name": "k8s-first"},
+        is_own_cluster=True,
+    ),
     "first-example": Action("the manual's first example, and a new rule", installs.first_example, is_own_cluster=True),
     "released-chart": Action("`helm upgrade` from the released chart, back, and again", installs.released_chart, is_own_cluster=True),
     "template-to-tls": Action("`helm template`: from the released chart in plaintext to TLS", installs.template_to_tls, is_own_cluster=True),

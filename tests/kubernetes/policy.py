@@ -109,6 +109,8 @@ def check_cron_job(one: dict[str, Any], objects: list[dict[str, Any]]) -> None:
         rule(one["spec"].get("startingDeadlineSeconds"), "CronJob: may start late")
         rule(job["backoffLimit"] == 0 and spec["restartPolicy"] == "Never", "CronJob: a drill that fails begins again")
     check_is_no_node(labels, objects)
+    if labels["app.kubernetes.io/component"] == "rehearsal":
+        return
     node = next(pod for pod, owner in pods(objects) if owner["kind"] == "StatefulSet")["containers"][0]
     (command,) = (c for c in spec.get("initContainers", []) + spec["containers"] if c["name"] in ["drill", "export"])
     rule(node["image"] == command["image"], "CronJob: another image than the nodes'")
@@ -126,7 +128,8 @@ def main():
     used = {spec.get("serviceAccountName") for spec, _ in pods(objects)}
     rule(all(o["metadata"]["name"] in used for o in accounts), "ServiceAccount: no pod has it")
     sets = [one for one in objects if one["kind"] == "StatefulSet"]
-    rule(len(sets) == 1, f"{len(sets)} StatefulSets")
+    is_rehearsal = any(one["metadata"]["name"].endswith("-rehearsal") for one in objects)
+    rule(len(sets) == int(not is_rehearsal), f"{len(sets)} StatefulSets")
     for spec, owner in pods(objects):
         check_pod(spec, owner)
     for one in sets:

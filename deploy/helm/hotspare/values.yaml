@@ -262,22 +262,45 @@ backupJob:
   activeDeadlineSeconds: 3600
   # With podMonitor or prometheusRule: the alert HotspareBackupMissing. It needs kube-state-metrics.
   alert: true
-  # Any image with sh, chmod, date, ln, mkdir, mv and rm. It renames and deletes the folders.
+  # Any image with sh, chmod, date, mkdir, mv and rm. It renames and deletes the folders.
   shellImage: busybox:1.37.0
   # The memory holds the state of one partition.
   resources:
     cpu: 500m
     memory: 1Gi
 
-# A Job runs `hotspare state import` before `helm install` starts the nodes. It has the image, resources and deadline of backupJob.
+# A Job runs `hotspare state import` before the first nodes of the release start. It has the resources and the deadline of backupJob.
 restoreJob:
   enabled: false
-  # The backup is FOLDER/TIME on the claim. Empty: backupJob.claim, the name of this release's objects, and the newest time.
+  # The backup is FOLDER/TIME on the claim. Empty: backupJob.claim, the name of this release's objects, and the newest usable backup.
   claim: ""
   folder: ""
   time: ""
+  # When the backed-up cluster was lost, such as 2026-03-01T14:00:00Z. Leave it empty if that cluster still runs.
+  lostAt: ""
   # Such as [--group=mirror].
   extraArgs: []
+
+# For a second site: the release has no nodes, but a CronJob that rehearses the import of restoreJob. The upgrade that switches this off
+# imports the backup, and then starts the nodes. See docs/operate/losing-a-site.md.
+rehearsalJob:
+  enabled: false
+  schedule: "0 6 * * *"
+  # A name such as Europe/Berlin. Empty: that of the cluster, mostly UTC.
+  timeZone: ""
+  # The rehearsal fails beyond these. Empty: no limit.
+  limits:
+    backupAge: 25h
+    mirrorLag: 15m
+    records: ""
+    restoreTime: ""
+    replayTime: ""
+  # The Job fails after so long.
+  activeDeadlineSeconds: 1800
+  # With podMonitor or prometheusRule: the alert HotspareRehearsalFailing. It needs kube-state-metrics.
+  alert: true
+  # Name of a PersistentVolumeClaim: each rehearsal writes its report into a folder there. Empty: the result is in the log.
+  reportClaim: ""
 
 # The pods never get a token of the account.
 serviceAccount:

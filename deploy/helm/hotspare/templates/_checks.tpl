@@ -53,7 +53,7 @@ See docs/operate/kubernetes.md#argo-cd-and-helm-template` (join "\n\n" .)) }}
 
 {{- /* A restart does not put new settings in force, so an upgrade with new settings must know whether to apply them. */}}
 {{- define "hotspare.checkSettings" -}}
-{{- if kindIs "invalid" (.Values.configApply).enabled }}
+{{- if and (kindIs "invalid" (.Values.configApply).enabled) (not (include "hotspare.wasRehearsal" .)) }}
 {{- $name := include "hotspare.name" . }}
 {{- with (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-config" $name)).data }}
 {{- $env := $.Values.extraEnv }}
@@ -71,10 +71,22 @@ See docs/operate/kubernetes.md#argo-cd-and-helm-template` (join "\n\n" .)) }}
 {{- end }}
 {{- end }}
 
+{{- define "hotspare.checkRehearsal" -}}
+{{- if (.Values.rehearsalJob).enabled }}
+{{- if lookup "apps/v1" "StatefulSet" .Release.Namespace (include "hotspare.name" .) }}
+{{- fail "rehearsalJob.enabled is true, which would remove the nodes of this release. Nothing was changed. Repair: rehearsalJob.enabled: false. The rehearsal belongs into a release of its own, at the second site" }}
+{{- end }}
+{{- if not .Values.restoreJob.enabled }}
+{{- fail "rehearsalJob.enabled is true, but restoreJob.enabled is not, so the nodes could later start without the backup. Repair: restoreJob.enabled: true" }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- /* What no schema can say: refusals with the repair. */}}
 {{- define "hotspare.check" -}}
 {{- include "hotspare.checkChoices" . }}
 {{- include "hotspare.checkPeers" . }}
+{{- include "hotspare.checkRehearsal" . }}
 {{- include "hotspare.checkSettings" . }}
 {{- $config := .Values.config }}
 {{- $tokens := include "hotspare.tokens" . | fromYaml }}

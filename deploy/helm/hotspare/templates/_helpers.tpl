@@ -190,6 +190,35 @@ volumeMounts:
   {{- include "hotspare.kafkaMounts" .root | nindent 2 }}
 {{- end }}
 
+{{- /* Not empty unless the release only rehearses an import. */}}
+{{- define "hotspare.hasNodes" -}}
+{{ if not (.Values.rehearsalJob).enabled }}true{{ end }}
+{{- end }}
+
+{{- /* Not empty if the running release only rehearses an import. */}}
+{{- define "hotspare.wasRehearsal" -}}
+{{ lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-config" (include "hotspare.name" .)) | dig "metadata" "annotations" "hotspare/rehearsal" "" }}
+{{- end }}
+
+{{- /* The hook in which this revision imports a backup. Empty: it imports none. */}}
+{{- define "hotspare.restoreHook" -}}
+{{ if include "hotspare.hasNodes" . }}{{ if include "hotspare.wasRehearsal" . }}pre-upgrade{{ else if (.Values.restoreJob).enabled }}pre-install{{ end }}{{ end }}
+{{- end }}
+
+{{- /* The arguments that the import and its rehearsal share. */}}
+{{- define "hotspare.importArgs" -}}
+{{- $restore := .Values.restoreJob }}
+{{- $folder := list "/backups" ($restore.folder | default (include "hotspare.name" .)) $restore.time | compact | join "/" }}
+{{- concat (list "state" "import" $folder "--config=/etc/hotspare/config/hotspare.toml") ($restore.extraArgs | default list) | toYaml }}
+{{- end }}
+
+{{- /* The volume with the backups to import. */}}
+{{- define "hotspare.importVolume" -}}
+- name: backups
+  persistentVolumeClaim:
+    claimName: {{ required "restoreJob.claim and backupJob.claim are empty, so there is nothing to import. Repair: name the PersistentVolumeClaim with the backups in restoreJob.claim" (.Values.restoreJob.claim | default .Values.backupJob.claim) }}
+{{- end }}
+
 {{- /* The pods of the running release that a lower replicas removes. */}}
 {{- define "hotspare.leavingPods" -}}
 {{- $name := include "hotspare.name" . }}

@@ -1,4 +1,4 @@
-{{- if (.Values.configApply).enabled }}
+{{- if and (.Values.configApply).enabled (include "hotspare.hasNodes" $) }}
 {{- $token := (include "hotspare.tokens" . | fromYaml).admin }}
 {{- $client := include "hotspare.client" (dict "root" . "token" $token) | fromYaml }}
 {{- $mount := dict "name" "client" "mountPath" "/etc/hotspare/client" "readOnly" true }}

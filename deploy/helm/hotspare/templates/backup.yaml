@@ -1,5 +1,5 @@
 {{- with .Values.backupJob }}
-{{- if .enabled }}
+{{- if and .enabled (include "hotspare.hasNodes" $) }}
 {{- $name := include "hotspare.name" $ }}
 {{- $folder := printf "/backups/%s" $name }}
 {{- $mount := dict "name" "backups" "mountPath" "/backups" }}

@@ -1,4 +1,4 @@
-{{- if (.Values.devicesApply).enabled }}
+{{- if and (.Values.devicesApply).enabled (include "hotspare.hasNodes" $) }}
 {{- $table := .Values.devicesApply }}
 {{- $tokens := include "hotspare.tokens" . | fromYaml }}
 {{- $token := $tokens.operator.name | empty | ternary $tokens.admin $tokens.operator }}

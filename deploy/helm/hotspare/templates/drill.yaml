@@ -1,5 +1,5 @@
 {{- with .Values.drillJob }}
-{{- if .enabled }}
+{{- if and .enabled (include "hotspare.hasNodes" $) }}
 {{- $name := include "hotspare.name" $ }}
 {{- $client := include "hotspare.client" (dict "root" $ "token" (include "hotspare.tokens" $ | fromYaml).operator) | fromYaml }}
 {{- $env := $client.env }}

@@ -1,5 +1,5 @@
 {{- with .Values.ingress }}
-{{- if .enabled }}
+{{- if and .enabled (include "hotspare.hasNodes" $) }}
 {{- $host := required "ingress.enabled is true, but ingress.host is empty. Repair: set the DNS name of the status page" .host }}
 apiVersion: networking.k8s.io/v1
 kind: Ingress

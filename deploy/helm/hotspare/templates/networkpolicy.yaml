@@ -1,10 +1,12 @@
 {{- if .Values.networkPolicy.enabled }}
-{{- $jobs := dict "drill" .Values.drillJob "apply" .Values.configApply "devices" .Values.devicesApply "backup" .Values.backupJob "restore" .Values.restoreJob }}
+{{- $jobs := dict "drill" .Values.drillJob "apply" .Values.configApply "devices" .Values.devicesApply "backup" .Values.backupJob }}
+{{- if not (include "hotspare.hasNodes" .) }}{{ $jobs = dict "rehearsal" .Values.rehearsalJob }}{{ end }}
+{{- $_ := set $jobs "restore" (dict "enabled" (include "hotspare.restoreHook" .)) }}
 {{- $_ := set $jobs "scale" (dict "enabled" (include "hotspare.leavingPods" .)) }}
 {{- /* The Jobs that send requests to the nodes. */}}
 {{- $clients := list "drill" "apply" "devices" "scale" }}
 {{- /* The Jobs that run before the objects of a revision exist. */}}
-{{- $hooks := dict "restore" "pre-install" "scale" "pre-upgrade" }}
+{{- $hooks := dict "restore" (include "hotspare.restoreHook" .) "scale" "pre-upgrade" }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,10 +1,9 @@
-{{- with .Values.restoreJob }}
-{{- if .enabled }}
-{{- $mounts := list (dict "name" "backups" "mountPath" "/backups" "readOnly" true) (dict "name" "chosen" "mountPath" "/chosen") }}
-{{- $hook := dict "helm.sh/hook" "pre-install" "helm.sh/hook-delete-policy" "before-hook-creation" }}
+{{- with include "hotspare.restoreHook" . }}
+{{- $mounts := list (dict "name" "backups" "mountPath" "/backups" "readOnly" true) }}
+{{- $hook := dict "helm.sh/hook" . "helm.sh/hook-delete-policy" "before-hook-creation" }}
 {{ include "hotspare.hookConfig" (dict "root" $ "part" "restore" "hook" $hook) }}
 ---
-# Imports a backup before the nodes of a new release start. It runs after the check of the configuration, and stays for its log.
+# Imports a backup before the first nodes of a release start. It runs after the check of the configuration, and stays for its log.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -18,33 +17,21 @@ spec:
     metadata:
       {{- include "hotspare.jobPodMetadata" (dict "root" $ "part" "restore") | nindent 6 }}
     spec:
-      {{- include "hotspare.earlyJobPod" $ | nindent 6 }}
+      {{- eq . "pre-install" | ternary (include "hotspare.earlyJobPod" $) (include "hotspare.jobPod" (dict "root" $)) | nindent 6 }}
+      {{- with include "hotspare.sidecars" $ }}
       initContainers:
-        {{- with include "hotspare.sidecars" $ }}
         {{- . | nindent 8 }}
-        {{- end }}
-        - name: choose
-          command:
-            - sh
-            - -ec
-            - |
-              set -- /backups/{{ .folder | default (include "hotspare.name" $) }}/{{ .time | default "2???????T??????Z" }}
-              shift $(($# - 1))
-              [ -d "$1" ] || { echo "there is no backup $1. Repair: set restoreJob.folder and restoreJob.time to one of:" /backups/*/2*Z; exit 1; }
-              echo "restoring $1"
-              ln -s "$1" /chosen/backup
-          {{- include "hotspare.shell" (dict "root" $ "mounts" $mounts) | nindent 10 }}
+      {{- end }}
       containers:
         - name: import
           args:
-            {{- concat (list "state" "import" "/chosen/backup" "--yes" "--config=/etc/hotspare/config/hotspare.toml") (.extraArgs | default list) | toYaml | nindent 12 }}
+            {{- include "hotspare.importArgs" $ | nindent 12 }}
+            - --yes
+            {{- with $.Values.restoreJob.lostAt }}
+            - --lost-at={{ . }}
+            {{- end }}
           {{- include "hotspare.command" (dict "root" $ "resources" $.Values.backupJob.resources "mounts" $mounts) | nindent 10 }}
       volumes:
-        - name: backups
-          persistentVolumeClaim:
-            claimName: {{ required "restoreJob.enabled is true, but restoreJob.claim and backupJob.claim are empty. Repair: name the PersistentVolumeClaim with the backups in restoreJob.claim" (.claim | default $.Values.backupJob.claim) }}
-        - name: chosen
-          emptyDir: {}
+        {{- include "hotspare.importVolume" $ | nindent 8 }}
         {{- include "hotspare.kafkaVolumes" (dict "root" $ "part" "restore") | nindent 8 }}
-{{- end }}
 {{- end }}

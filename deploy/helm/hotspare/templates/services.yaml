@@ -1,3 +1,4 @@
+{{- if include "hotspare.hasNodes" . }}
 # Names of the pods, for each other: also before they are ready, for readiness needs a leader.
 apiVersion: v1
 kind: Service
@@ -36,3 +37,4 @@ spec:
       {{- with $service.nodePort }}
       nodePort: {{ . }}
       {{- end }}
+{{- end }}

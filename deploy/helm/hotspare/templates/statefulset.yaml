@@ -1,4 +1,5 @@
 {{- include "hotspare.check" . }}
+{{- if include "hotspare.hasNodes" . }}
 {{- /* Each Secret's folder in /etc/hotspare. */}}
 {{- $folders := dict "tokens" "auth" "kafka" "kafka" "registry" "registry" "delivery" "delivery" "peers" "peers" "http" "http" }}
 {{- $peers := include "hotspare.peers" . | fromYaml }}
@@ -213,3 +214,4 @@ spec:
         resources:
           requests:
             storage: {{ .Values.persistence.size }}
+{{- end }}

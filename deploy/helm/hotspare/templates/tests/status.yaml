@@ -1,3 +1,4 @@
+{{- if include "hotspare.hasNodes" . }}
 {{- $annotations := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $annotations = merge $annotations (.Values.jobPodAnnotations | default dict) }}
 {{- /* Without its token, the test fails at once and says so, instead of waiting for the Secret. */}}
@@ -42,3 +43,4 @@ spec:
         sources:
           {{- toYaml . | nindent 10 }}
   {{- end }}
+{{- end }}
