@@ -51,7 +51,9 @@ class Story:
         settings = f'{SETTINGS}delivery = {{ {urls}, firing_min = "3s", resend_interval = "3s" }}'
         (self.work / site).mkdir()
         bootstrap = f"127.0.0.1:{kafka.direct}"
-        cluster = Cluster(PROGRAM, self.work / site, bootstrap, PARTITIONS, window=f"{WINDOW_MS}ms", name="plant", topic="readings", overrides=settings)
+        cluster = Cluster(
+            PROGRAM, self.work / site, bootstrap, PARTITIONS, window=f"{WINDOW_MS}ms", name="plant", topic="readings", overrides=settings
+        )
         shutil.copy(cluster.nodes[0].config, self.work / f"{site}.toml")
         self.ends.callback(cluster.stop)
         return cluster
@@ -62,7 +64,9 @@ class Story:
         return str(done.stdout)
 
     def apply_table(self, numbers: range, limit: int, maintenance: str) -> None:
-        (self.work / "devices.csv").write_text("serial,limit,maintenance\n" + "".join(f"{name},{limit},{maintenance}\n" for name in names(numbers)))
+        (self.work / "devices.csv").write_text(
+            "serial,limit,maintenance\n" + "".join(f"{name},{limit},{maintenance}\n" for name in names(numbers))
+        )
         self.first.act("devices", "apply", str(self.work / "devices.csv"))
 
     def await_firing(self, *groups: range) -> None:
@@ -70,7 +74,11 @@ class Story:
 
     def await_mirror(self) -> None:
         since_ms = now_ms()
-        wait_for("the mirror", 180, lambda: sum(it["ts"] > since_ms for it in read(self.second_kafka.direct, "readings")) > 2 * WARM_IN_OUTAGE.stop)
+        wait_for(
+            "the mirror",
+            180,
+            lambda: sum(it["ts"] > since_ms for it in read(self.second_kafka.direct, "readings")) > 2 * WARM_IN_OUTAGE.stop,
+        )
 
     def prepare(self) -> None:
         self.first.start_nodes()
@@ -114,7 +122,11 @@ class Story:
         time.sleep(2)
         self.freezers.set(WARM_IN_OUTAGE, COLD)
         printed = self.shell(block("On the day", "sh").replace("2026-03-01T14:05:00Z", str(lost_ms)))
-        expect("the choice of the backup", ['skipped "backups/2"' in printed, 'backup "backups/1"' in printed, "warning" in printed], [True, True, False])
+        expect(
+            "the choice of the backup",
+            ['skipped "backups/2"' in printed, 'backup "backups/1"' in printed, "warning" in printed],
+            [True, True, False],
+        )
         self.second.start_nodes()
         wait_for("the pages of the outage", 60, lambda: len(self.paged("resolved")) >= len(WARM_IN_OUTAGE))
         time.sleep(15)
@@ -133,7 +145,10 @@ class Story:
         expect("the verification", self.second.verify()["verdict"], "pass")
         readings = {(it["device_id"], it["ts"]) for it in read(self.second_kafka.direct, "readings")}
         counts = Counter((device, time_ms // WINDOW_MS * WINDOW_MS) for device, time_ms in readings)
-        windows = {(it["device"], it["window_start_ms"]): it["count"] for it in self.first_windows + read(self.second_kafka.direct, "plant-windows")}
+        windows = {
+            (it["device"], it["window_start_ms"]): it["count"]
+            for it in self.first_windows + read(self.second_kafka.direct, "plant-windows")
+        }
         until_ms = max(start_ms for _, start_ms in counts) - 2 * WINDOW_MS
         wrong = {key: (windows.get(key), count) for key, count in counts.items() if key[1] < until_ms and windows.get(key) != count}
         expect(f"the wrong ones among {len(counts)} windows", wrong, {})

@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition  # type: ignore[import-not-found]
 from nodes import WITH_US, free_ports
 from pauses import now_ms, wait_for
 
@@ -35,7 +35,9 @@ def spawn(ends: ExitStack, log: Path, *command: object) -> subprocess.Popen[byte
 
 def read(port: int, topic: str) -> list[Json]:
     """All committed records."""
-    consumer = Consumer({"bootstrap.servers": f"127.0.0.1:{port}", "group.id": "test", "enable.partition.eof": True, "enable.auto.commit": False})
+    consumer = Consumer(
+        {"bootstrap.servers": f"127.0.0.1:{port}", "group.id": "test", "enable.partition.eof": True, "enable.auto.commit": False}
+    )
     try:
         unread, values = set(consumer.list_topics(topic, 30).topics[topic].partitions), []
         consumer.assign([TopicPartition(topic, partition, 0) for partition in unread])
@@ -105,7 +107,12 @@ class Receivers:
         route = {"receiver": "pager", "group_by": ["..."], "group_wait": "0s", "group_interval": "1s"}
         config = work / "alertmanager.yml"
         config.write_text(json.dumps({"route": route, "receivers": [{"name": "pager", "webhook_configs": [{"url": self.webhook}]}]}))
-        flags = [f"--config.file={config}", f"--storage.path={work}/alertmanager", f"--web.listen-address={address}", "--cluster.listen-address="]
+        flags = [
+            f"--config.file={config}",
+            f"--storage.path={work}/alertmanager",
+            f"--web.listen-address={address}",
+            "--cluster.listen-address=",
+        ]
         spawn(ends, work / "alertmanager.log", "prometheus-alertmanager", *flags)
         wait_for("Alertmanager", 60, lambda: self.firing() == [])
 
@@ -118,7 +125,11 @@ class Receivers:
 def start_mirror(ends: ExitStack, work: Path, first: int, second: int) -> subprocess.Popen[bytes]:
     """Has the settings of the page, with local addresses and one copy of each topic."""
     text = block("Prepare", "properties")
-    for example, port in ("kafka.first.example:9092", first), ("kafka.second.example:9092", second), ("mirror.second.example:8083", free_ports(1)[0]):
+    for example, port in (
+        ("kafka.first.example:9092", first),
+        ("kafka.second.example:9092", second),
+        ("mirror.second.example:8083", free_ports(1)[0]),
+    ):
         text = text.replace(example, f"127.0.0.1:{port}")
     topics = ["", "checkpoints.topic.", "heartbeats.topic.", "offset-syncs.topic.", "offset.storage.", "status.storage.", "config.storage."]
     (work / "mirror.properties").write_text(text + "".join(f"{topic}replication.factor = 1\n" for topic in topics))
