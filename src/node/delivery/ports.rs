@@ -56,7 +56,7 @@ pub struct OpenAlarms {
     pub next: Option<Cursor>,
     /// All rules that have open alarms.
     pub rules: Vec<Arc<str>>,
-    /// After a restore, the topic can have further open alarms, which the state will raise again or clear.
+    /// After a restore or an import, a receiver can have further open alarms, which the state will raise again or clear.
     pub is_partial: bool,
 }
 

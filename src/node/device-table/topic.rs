@@ -9,7 +9,7 @@ use std::sync::Arc;
 use hotspare_kafka::{LogError, Record, Topic, Topics};
 use hotspare_replica::scan::scan;
 use hotspare_types::sensors::device_table::TABLE_BYTES_MAX;
-use hotspare_types::{Offset, PartitionId};
+use hotspare_types::{Offset, PartitionId, WallTime};
 use hotspare_windows::devices::{DeviceTable, Layer, TableId};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -126,6 +126,12 @@ impl TableTopic {
 
     pub(crate) fn seal(&self, version: u64) -> Option<&Arc<Seal>> {
         Some(&self.seals.get(&version)?.first()?.seal)
+    }
+
+    /// The timestamp of a version in the topic. A mirror keeps it.
+    #[must_use]
+    pub fn sealed_at(&self, version: u64) -> Option<WallTime> {
+        Some(WallTime(self.seals.get(&version)?.first()?.written_ms))
     }
 
     /// 0 without a seal.

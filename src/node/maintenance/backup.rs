@@ -11,6 +11,7 @@ mod export;
 mod fingerprint;
 mod history;
 mod import;
+mod input;
 mod manifest;
 mod plan;
 mod recover;

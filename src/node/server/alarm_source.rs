@@ -61,7 +61,10 @@ impl Replicas for AlarmSource {
     }
 
     async fn open_alarms(&self, partition: PartitionId, query: &PageQuery) -> Result<OpenAlarms, NoPage> {
-        let replay = self.statuses.get(partition).and_then(|status| status.own_commit).ok_or(NoPage::NotDue)?.replay;
+        let status = self.statuses.get(partition).ok_or(NoPage::NotDue)?;
+        let replay = status.own_commit.ok_or(NoPage::NotDue)?.replay;
+        let is_behind =
+            status.origin.zip(status.progress).is_some_and(|(it, at)| it.is_behind_import(at.next_input_offset));
         if replay == Some(ReplayStage::Input) {
             return Err(NoPage::NotDue);
         }
@@ -74,7 +77,12 @@ impl Replicas for AlarmSource {
             let page = store.find_open(&query).map_err(|_| QueryError::OtherState)?;
             let rules =
                 store.alarm_counts().into_iter().filter(|count| count.open > 0).map(|count| count.rule).collect();
-            Ok(Some(OpenAlarms { events: page.alarms, next: page.next, rules, is_partial: replay.is_some() }))
+            Ok(Some(OpenAlarms {
+                events: page.alarms,
+                next: page.next,
+                rules,
+                is_partial: replay.is_some() || is_behind,
+            }))
         };
         loop {
             // The state may be of any age, because the lease keeps a replaced active from sending what it has read.

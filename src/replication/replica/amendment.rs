@@ -53,6 +53,7 @@ impl InputRestart {
     pub fn record(&self, origin: &mut Origin, commit: u64) -> u64 {
         origin.begun_anew_at = commit;
         origin.input_leader_epoch = None;
+        origin.imported_from.iter_mut().for_each(|source| source.input_end = Offset(0));
         self.lost()
     }
 

@@ -139,7 +139,11 @@ pub(crate) fn resolve_cluster(
                     resolved + open + recent
                 )?;
                 if open > 0 {
-                    writeln!(out, "{open} keep firing, because their alarms are open in {:?}", config.cluster.name)?;
+                    writeln!(
+                        out,
+                        "{open} keep firing, because their alarms are open in {:?}. Run this again when they have ended",
+                        config.cluster.name
+                    )?;
                 }
                 if recent == 0 {
                     continue;

@@ -152,6 +152,6 @@ fn an_import_names_what_is_damaged_foreign_or_inexact_and_writes_nothing() {
     import(&format!("--group {} --offsets 1=70 --dry-run", new.name), 0, "up to 8 records are counted twice");
 
     mirror(&old, &new, 30);
-    import("--dry-run", 6, "offset 70, exactly");
+    import("--dry-run", 0, "offset 190, exactly");
     assert!(!new.broker.topics().contains_key(&new.changelog_topic()));
 }

@@ -14,7 +14,7 @@ pub(super) struct LostCluster {
     stopped_after: Duration,
     /// The newest update among its alerts, and when a listing first showed it. This needs no agreement between clocks.
     last_update: Option<(i64, Instant)>,
-    /// When this tenure first knew its open alarms.
+    /// When this tenure first knew its open alarms, with the input of the import read.
     pub(super) caught_up_at: Option<Instant>,
     /// Whether it has alerts that cannot be ended yet.
     pub(super) is_watched: bool,
@@ -23,7 +23,7 @@ pub(super) struct LostCluster {
 impl LostCluster {
     /// Returns `None` unless the operator has declared the cluster lost, and its alerts can be told from the `own` ones.
     pub(super) fn new(imported: ImportSource, own: &Source, resend_interval: Duration) -> Option<Self> {
-        let ImportSource { cluster, kafka_cluster_id, is_lost } = imported;
+        let ImportSource { cluster, kafka_cluster_id, is_lost, .. } = imported;
         let is_other = cluster != own.cluster || kafka_cluster_id != own.kafka_cluster_id;
         (is_lost && is_other).then(|| Self {
             source: Source { cluster, kafka_cluster_id, ..own.clone() },
@@ -46,7 +46,8 @@ impl LostCluster {
         let has_stopped = self.last_update.is_some_and(|(_, seen_at)| now - seen_at >= self.stopped_after);
         let running_for = self.caught_up_at.map_or(Duration::ZERO, |at| now - at);
         let is_due = |alert: &&Listed| alert.silence().is_none_or(|wait| wait + wait / LATENESS_DIVISOR < running_for);
-        let (due, waiting): (Vec<_>, Vec<_>) = alerts().partition(|alert| has_stopped && is_due(alert));
+        let (due, waiting): (Vec<_>, Vec<_>) =
+            alerts().partition(|alert| has_stopped && self.caught_up_at.is_some() && is_due(alert));
         self.is_watched = !waiting.is_empty();
         due.into_iter().cloned().collect()
     }

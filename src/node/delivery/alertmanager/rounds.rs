@@ -108,7 +108,9 @@ impl Rounds {
         } else {
             self.audit = Audit::NeedsProof { is_partial: page.is_partial };
             self.is_complete = true;
-            self.lost.iter_mut().for_each(|lost| _ = lost.caught_up_at.get_or_insert(now));
+            if let Some(lost) = self.lost.as_mut().filter(|_| !page.is_partial) {
+                lost.caught_up_at.get_or_insert(now);
+            }
         }
     }
 
@@ -126,10 +128,7 @@ impl Rounds {
             && is_proven
         {
             alerts.end_audit(is_partial, now);
-            let abandoned = std::mem::take(&mut self.abandoned);
-            if !is_partial {
-                abandoned.iter().for_each(|alert| alerts.end_abandoned(alert, now));
-            }
+            self.abandoned.drain(..).for_each(|alert| alerts.end_abandoned(&alert, now));
             self.audit = Audit::Done;
         }
         // The interval begins when the firing alerts are sent, or a slow Alertmanager would never get the resolved ones.

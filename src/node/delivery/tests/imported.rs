@@ -1,6 +1,7 @@
 //! What the receivers get from a cluster that has imported the backup of another.
 
 use hotspare_windows::changelog::ImportSource;
+use proptest::prelude::*;
 use serde_json::json;
 
 use super::world::World;
@@ -8,7 +9,12 @@ use crate::ports::Kind;
 
 fn imported(kind: Kind, cluster: &str, is_lost: bool) -> World {
     let mut world = World::new(kind);
-    world.imported_from = Some(ImportSource { cluster: cluster.into(), kafka_cluster_id: "old".into(), is_lost });
+    world.imported_from = Some(ImportSource {
+        cluster: cluster.into(),
+        kafka_cluster_id: "old".into(),
+        is_lost,
+        ..ImportSource::default()
+    });
     world
 }
 
@@ -58,6 +64,18 @@ fn only_the_alerts_of_the_lost_cluster_end_and_only_after_two_quiet_rounds() {
 }
 
 #[test]
+fn old_alerts_stay_until_the_input_of_the_import_is_read() {
+    let mut world = imported(Kind::Alertmanager, "plant", true);
+    fire(&mut world, ("plant", "old"), ("ended", "c"), 0);
+    world.is_restored = true;
+    world.fail_over();
+    assert_eq!(world.run(1_000), [""; 0]);
+    world.is_restored = false;
+    world.run(130);
+    assert_eq!(firing(&world), [""; 0]);
+}
+
+#[test]
 fn a_copy_that_was_not_told_of_a_loss_ends_nothing() {
     let mut world = imported(Kind::Alertmanager, "plant", false);
     fire(&mut world, ("plant", "old"), ("ended", "c"), 0);
@@ -102,4 +120,37 @@ fn an_old_alert_on_silence_outlasts_the_silence_that_raises_the_new_alarm() {
     assert_eq!(world.run(3_700), [""; 0]);
     world.run(100);
     assert_eq!(firing(&world), [""; 0]);
+}
+
+proptest! {
+    #![proptest_config(hotspare_types::testing::cases(24))]
+
+    /// The lost cluster has an alert for every alarm of the history, as if it had never delivered an end.
+    #[test]
+    fn with_any_failovers_the_old_alerts_end_exactly_for_the_ended_alarms(
+        history in prop::collection::vec(0..4_u8, 1..12),
+        pauses in prop::collection::vec(0..200_u64, 0..4),
+        old_name in prop::sample::select(&["plant", "mill"]),
+    ) {
+        let mut world = imported(Kind::Alertmanager, old_name, true);
+        world.is_history = true;
+        for device in history.iter().map(u8::to_string) {
+            let id = world.end().to_string();
+            if world.toggle("warm", &device).ends_with("raised") {
+                fire(&mut world, (old_name, "old"), (&device, &id), 0);
+            }
+        }
+        let open = Vec::from_iter(world.open.values().map(|event| event["id"].clone()));
+        let is_open = |alert: &&serde_json::Value| open.contains(&alert["labels"]["id"]);
+        for seconds in pauses.into_iter().chain([300]) {
+            world.fail_over();
+            let until = world.now + std::time::Duration::from_secs(seconds);
+            while world.now < until {
+                world.step();
+                let old = world.firing.values().filter(is_open).filter(|alert| alert["labels"]["cluster"] == old_name);
+                prop_assert_eq!(old.count(), open.len());
+            }
+        }
+        prop_assert!(world.firing.values().all(|alert| is_open(&alert)));
+    }
 }

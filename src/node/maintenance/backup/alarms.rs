@@ -29,9 +29,9 @@ pub fn open_alarm_ids(log: &dyn Topics, config: &Config) -> Result<BTreeSet<Stri
         if newest_commit(log, partition)?.is_none() {
             continue;
         }
-        let ProvenState { store, .. } =
+        let ProvenState { store, progress, origin, .. } =
             read_state(log, config, partition)?.ok_or_else(|| unknown("its changelog is incomplete"))?;
-        if store.is_history() {
+        if store.is_history() || origin.is_behind_import(progress.next_input_offset) {
             return Err(unknown("it has yet to replay its input"));
         }
         let mut query = Some(Query { kind: QueryKind::Alarms(None), windows_max: PAGE_SIZE, ..Query::default() });

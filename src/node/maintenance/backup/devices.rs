@@ -1,6 +1,7 @@
 //! The device table in a backup: the versions that the partitions have recently used, and all newer ones.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use hotspare_device_table::{Catalog, Seal, TableTopic, folder};
 use hotspare_kafka::Log;
@@ -53,7 +54,12 @@ pub(super) fn read(backup: &Path, versions: &[TableId]) -> Result<Catalog, Backu
 /// Says which table a new cluster will use: the newest of the backup, or of the `topic` that a mirror has filled.
 pub(super) fn describe(backup: &Catalog, topic: &TableTopic, exported_at: WallTime, now: WallTime) -> Vec<String> {
     let exported = backup.newest().map(|version| (&version.seal, "the backup"));
-    let mirrored = topic.seals().next_back().map(|seal| (seal, "its topic"));
+    // An earlier run of the import may have written the backup's versions.
+    let is_mirrored = |seal: &&Arc<Seal>| {
+        Some(seal.version()) > exported.map(|(seal, _)| seal.version())
+            || topic.sealed_at(seal.version()) <= Some(exported_at)
+    };
+    let mirrored = topic.seals().next_back().filter(is_mirrored).map(|seal| (seal, "its topic"));
     let newest = exported.into_iter().chain(mirrored).max_by_key(|(seal, _)| seal.version());
     let mut lines = Vec::from_iter(newest.map(|(seal, source)| {
         let TableChange { version, rows, at, .. } = seal.change;
@@ -62,8 +68,8 @@ pub(super) fn describe(backup: &Catalog, topic: &TableTopic, exported_at: WallTi
     }));
     if mirrored.map(|(seal, _)| seal.version()) < exported.map(|(seal, _)| seal.version()).or(Some(0)) {
         lines.push(format!(
-            "warning: changes of the device table after the backup of {exported_at} ({} ago) are lost, because no mirror has \
-             copied them. Repair: mirror the table's topic, or apply them again",
+            "warning: any change of the device table after the backup of {exported_at} ({} ago) is lost, because no mirror has copied \
+             the table's topic. Repair: apply such changes again",
             age(now.ms_since(exported_at))
         ));
     }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
 use hotspare_device_table::TableTopic;
-use hotspare_kafka::{ClusterDescription, Log};
+use hotspare_kafka::{ClusterDescription, Log, Topics};
 use hotspare_machine::state_machine::MachineSettings as _;
 use hotspare_os::wall_clock_ms;
 use hotspare_replica::checkpoint::CheckpointFile;
@@ -23,7 +23,7 @@ use super::history::{LastCommit, last_commits};
 use super::manifest::{Manifest, PartitionFile};
 use super::plan::{Plan, Step};
 use super::resume::{ResumeAt, ResumePoint, SourcePosition};
-use super::survey::{Copies, Survey};
+use super::survey::{Copies, Stretch, Survey};
 use super::{BackupError, devices, settings_of};
 use crate::topics;
 
@@ -74,8 +74,8 @@ struct Planner<'a> {
     /// For each version in the device topic: its time, and the input offset of that time in each partition.
     table_offsets: Vec<(WallTime, Vec<Offset>)>,
     oldest_table_in_force: u64,
-    /// The time of the newest record from before the loss.
-    newest_before_loss: Option<WallTime>,
+    /// For each mirrored partition, the time of its newest record from before the loss.
+    newest_before_loss: Vec<(WallTime, PartitionId)>,
     copies: Option<Copies>,
     plan: Plan,
     findings: Findings,
@@ -109,7 +109,7 @@ pub(super) fn plan_backup(
         times: &times,
         table_offsets: changes().map(|at| (at, Vec::new())).collect(),
         oldest_table_in_force: u64::MAX,
-        newest_before_loss: None,
+        newest_before_loss: Vec::new(),
         copies: None,
         plan,
         findings: Findings {
@@ -141,9 +141,10 @@ impl Planner<'_> {
             next: progress.next_input_offset,
             is_same_topic: !input_topic_id.is_empty() && input_topic_id == exported.input_topic_id,
             fingerprint: entry.fingerprint.as_ref(),
+            exported_ms: file.header.created_at_ms,
         };
         let (ResumePoint { offset, warning }, survey) = self.read_input(partition, &source, &settings)?;
-        self.report_partition(partition, progress.entries, offset, warning.as_deref());
+        self.report_partition(partition, progress.entries, offset, survey.whole, warning.as_deref());
         let keeps_offsets = warning.is_none() && source.is_same_topic;
         // Drop the receipts if the cluster name changes: an active recognizes only the outputs of its own transactional id, which
         // contains that name.
@@ -153,10 +154,11 @@ impl Planner<'_> {
         // With a receipt, the replay skips the events that the alarm topic has.
         let repeats_events = receipts.alarms.is_none() && !settings.alarms().is_empty() && !settings.is_retired();
         let history_until = self.history_end(partition, &input_topic_id, &survey).filter(|_| repeats_events);
-        let imported_from = (history_until.is_some() || options.lost_at.is_some()).then(|| ImportSource {
+        let imported_from = (repeats_events || options.lost_at.is_some()).then(|| ImportSource {
             cluster: manifest.cluster.clone(),
             kafka_cluster_id: file.header.kafka_cluster_id.clone(),
             is_lost: options.lost_at.is_some() && !file.header.kafka_cluster_id.is_empty(),
+            input_end: survey.whole.end.max(history_until.unwrap_or(offset)),
         });
         let origin = Origin {
             node: writer,
@@ -203,7 +205,7 @@ impl Planner<'_> {
         if !settings.is_retired() {
             point = options.resume.resolve(log, partition, source, &mut survey)?;
             if !source.is_same_topic || point.warning.is_some() || options.lost_at.is_some() || options.is_rehearsal {
-                survey.cover(log, partition, point.offset)?;
+                survey.complete(&(log as &dyn Topics, partition), point.offset)?;
             }
         }
         let Self { findings, copies, .. } = self;
@@ -212,7 +214,7 @@ impl Planner<'_> {
         findings.newest = findings.newest.max(survey.whole.newest);
         *copies = copies.iter().copied().chain(survey.copies.filter(|_| !source.is_same_topic)).reduce(Copies::merge);
         let before_loss = options.lost_at.filter(|_| !source.is_same_topic).and_then(|at| survey.before(at).newest);
-        self.newest_before_loss = self.newest_before_loss.max(before_loss);
+        self.newest_before_loss.extend(before_loss.zip(Some(partition)));
         self.table_offsets.iter_mut().for_each(|(at, offsets)| offsets.push(survey.before(*at).end));
         Ok((point, survey))
     }

@@ -1,13 +1,14 @@
 //! Chooses the input offset at which an imported partition resumes, and warns if records would be skipped or counted twice.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
-use hotspare_kafka::{Log, LogError, Topic};
+use hotspare_kafka::{Log, LogError, Topic, Topics};
 use hotspare_types::{InputPartition, Offset, PartitionId};
 
 use super::BackupError;
 use super::fingerprint::Fingerprint;
+use super::input::{END, Input, REMEMBERED};
 use super::survey::Survey;
 
 /// The input positions that the operator chose. By default, a partition resumes after its last consumed record.
@@ -27,6 +28,8 @@ pub(super) struct SourcePosition<'a> {
     /// Whether the new cluster reads the same input topic (by topic id) as the backed-up cluster, and not a mirrored copy.
     pub(super) is_same_topic: bool,
     pub(super) fingerprint: Option<&'a Fingerprint>,
+    /// When the state was exported.
+    pub(super) exported_ms: i64,
 }
 
 /// The input position at which the new cluster starts.
@@ -108,5 +111,69 @@ fn exact_offset(
         let why = "the last consumed records were already gone at the time of the export";
         return Ok(if is_unread { Ok(Offset(0)) } else { Err(why.to_owned()) });
     };
-    fingerprint.find(log, partition, survey)
+    locate(&(log as &dyn Topics, partition), fingerprint, source.exported_ms, survey)
+}
+
+/// Finds the offset after the fingerprinted records. A mirror that restarts, or a producer, can have written them several times.
+fn locate(
+    input: &impl Input,
+    fingerprint: &Fingerprint,
+    exported_ms: i64,
+    survey: &mut Survey<'_>,
+) -> Result<Result<Offset, String>, LogError> {
+    let matches = fingerprint.find(input, survey)?;
+    let (first, last) = match matches[..] {
+        [] => {
+            return Ok(Err("the input topic does not have the last consumed records with their timestamps".to_owned()));
+        }
+        [only] => return Ok(Ok(only)),
+        [first, .., last] => (first, last),
+    };
+    let ambiguous =
+        format!("the input topic has the last consumed records more than once, before offsets {first} and {last}");
+    let distance = last.0 - first.0;
+    if !fingerprint.is_distinctive() || distance > REMEMBERED as i64 {
+        return Ok(Err(ambiguous));
+    }
+    // The times of the records that are nowhere but between the matches.
+    let mut unique = HashMap::new();
+    input.read(first..last, |record, _| _ = unique.insert(record.identity(), record.timestamp_ms))?;
+    // Transaction markers can spread the originals over more offsets than their copies.
+    for offsets in [Offset(first.0 - 2 * distance)..first, last..END] {
+        input.read(offsets, |record, _| _ = unique.remove(&record.identity()))?;
+    }
+    Ok(match unique.values().min() {
+        // The last match then skips nothing, and repeats nothing.
+        None => Ok(last),
+        // The exported state cannot include them.
+        Some(oldest_ms) if *oldest_ms > exported_ms && matches.len() == 2 => Ok(first),
+        Some(_) => Err(ambiguous),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use hotspare_types::WallTime;
+
+    use super::*;
+
+    /// Later letters are newer records.
+    fn position(consumed: &str, exported: u8, input: &str) -> Option<i64> {
+        let mut fingerprint = Fingerprint::default();
+        consumed.as_bytes().read(Offset(0)..END, |record, _| fingerprint.0.push_back(record)).unwrap();
+        let mut survey = Survey::new(&[], WallTime(i64::MAX));
+        locate(&input.as_bytes(), &fingerprint, exported.into(), &mut survey).unwrap().ok().map(|offset| offset.0)
+    }
+
+    #[test]
+    fn of_several_matches_one_counts_only_if_that_is_proven() {
+        assert_eq!(position("bc", b'c', "abcde"), Some(3));
+        assert_eq!(position("bc", b'c', "abd"), None);
+        assert_eq!(position("bc", b'c', "abcdeabcdef"), Some(8));
+        assert_eq!(position("bc", b'c', "abcabcd"), Some(6));
+        assert_eq!(position("bc", b'c', "abcdeabcdabcde"), Some(12));
+        assert_eq!(position("bc", b'c', "abczeabcz"), Some(3), "only the first copy has e");
+        assert_eq!(position("bc", b'e', "abcdebcf"), None, "the state may include d and e");
+        assert_eq!(position("bb", b'b', "abbbc"), None, "a device can repeat itself");
+    }
 }

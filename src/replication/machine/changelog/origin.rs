@@ -74,6 +74,8 @@ pub struct ImportSource {
     pub kafka_cluster_id: String,
     /// Whether the operator has declared that cluster lost.
     pub is_lost: bool,
+    /// The end of the input at the import.
+    pub input_end: Offset,
 }
 
 fn differ(one: &str, other: &str) -> bool {
@@ -92,6 +94,12 @@ impl Origin {
     #[must_use]
     pub fn headers(&self) -> Headers {
         serde_json::to_vec(self).map_or_else(|_| Vec::new(), |value| vec![(HEADER.to_owned(), Some(value))])
+    }
+
+    /// Whether a state with this next input offset has yet to read input that an imported cluster may have processed.
+    #[must_use]
+    pub fn is_behind_import(&self, next_input: Offset) -> bool {
+        self.imported_from.as_ref().is_some_and(|source| next_input < source.input_end)
     }
 
     /// Returns an error message if a different cluster wrote the commit.
@@ -160,7 +168,7 @@ mod tests {
             r#"{"cluster_id":"7f3c","node":"a","input_topic_id":"4d2a","begun_anew_at":1,"restarted_by":"op-2","#,
             r#""restart_note":"lost","semantics":"{}","settings_record":{"from":3,"number":4},"input_leader_epoch":5,"reseeded_at":6,"changelog_start":7,"#,
             r#""receipts":{"output":{"topic_id":"9b","from":8,"records":9,"last_hash":10,"ahead_from":11},"dead_letters":null},"#,
-            r#""format_level":8,"imported_from":{"cluster":"plant","kafka_cluster_id":"k","is_lost":true}}"#
+            r#""format_level":8,"imported_from":{"cluster":"plant","kafka_cluster_id":"k","is_lost":true,"input_end":12}}"#
         );
         let headers = vec![(HEADER.to_owned(), Some(stored.as_bytes().to_vec()))];
         assert_eq!(read(&headers).unwrap().headers(), headers);

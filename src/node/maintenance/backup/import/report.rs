@@ -5,7 +5,7 @@ use hotspare_os::wall_clock_ms;
 use hotspare_types::units::age;
 use hotspare_types::{Offset, PartitionId, WallTime};
 
-use super::{Copies, Planner, devices};
+use super::{Copies, Planner, Stretch, devices};
 
 impl Planner<'_> {
     pub(super) fn report_partition(
@@ -13,11 +13,14 @@ impl Planner<'_> {
         partition: PartitionId,
         entries: u64,
         offset: Offset,
+        rest: Stretch,
         warning: Option<&str>,
     ) {
+        let rest =
+            rest.newest.map(|newest| format!("; {} records follow, up to {newest}", rest.records)).unwrap_or_default();
         let verdict = warning.map_or_else(
-            || ", exactly after the last consumed record".to_owned(),
-            |text| format!("\n  warning: {text}"),
+            || format!(", exactly after the last consumed record{rest}"),
+            |text| format!("{rest}\n  warning: {text}"),
         );
         self.plan
             .lines
@@ -34,11 +37,14 @@ impl Planner<'_> {
         if !self.config.devices.is_empty() {
             lines.extend(devices::describe(&self.plan.devices, table, exported_at, now));
         }
-        if let Some((newest, lost_at)) = self.newest_before_loss.zip(self.options.lost_at) {
+        let ends = self.newest_before_loss.iter();
+        if let (Some((earliest, partition)), Some((newest, _)), Some(lost_at)) =
+            (ends.clone().min(), ends.max(), self.options.lost_at)
+        {
             lines.push(format!(
-                "note: the last record that was mirrored before the loss is of {newest}. Readings that the old site took in the {} \
-                 after it are lost, unless they are sent again",
-                age(lost_at.ms_since(newest))
+                "note: the mirrored input ends at {newest}, {} before the loss; partition {partition} ends first, at {earliest}. Later \
+                 readings that the old site took are lost, unless they are sent again",
+                age(lost_at.ms_since(*newest))
             ));
         }
         lines.extend(self.copies.map(|copies| self.report_copies(copies)));
@@ -63,7 +69,7 @@ impl Planner<'_> {
         }
         let text = format!(
             "{copies}, as after the restart of a mirror. The windows of that period count them twice. Repair: use a mirror that \
-             copies exactly once (docs/operate/losing-a-site.md)"
+             copies exactly once (docs/operate/losing-a-site.md). If producers repeat batches, make them idempotent, or set input.dedup"
         );
         format!("warning: {}", self.findings.counted_twice.insert(text))
     }
@@ -76,7 +82,7 @@ impl Planner<'_> {
         }
         let sources = || steps().map(|step| step.origin.imported_from.as_ref());
         let mut lines = vec![match self.options.lost_at {
-            _ if !sources().all(|source| source.is_some()) => format!(
+            None if self.last_commits.is_empty() => format!(
                 "note: alarms that \"{cluster}\" has reported since the export will page again. If it is lost, add --lost-at TIME"
             ),
             Some(lost_at) if self.last_commits.is_empty() => {
