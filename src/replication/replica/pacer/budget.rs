@@ -12,6 +12,9 @@ const MIN: usize = 32 << 10;
 const SHARE_MIN: usize = 4 << 10;
 /// The budget starts again after it has not been needed for this long.
 pub(super) const KEPT: Duration = Duration::from_secs(10);
+/// The shares stay even for this long after any pause of a quota. An active that took more would pause all others in each window of
+/// the quota.
+pub(super) const EVEN_AFTER_QUOTA: Duration = Duration::from_mins(1);
 /// A quota's pause endangers transactions if it is longer than the transaction timeout divided by this.
 const THROTTLE_DIVISOR: u32 = 20;
 /// A full transaction lets the next one grow by its size divided by this. A quota's pause stops all actives, and is as long as the
@@ -22,8 +25,9 @@ const GROWTH_DIVISOR: usize = 4;
 pub(super) struct Budget {
     /// The bytes, and when they were last needed.
     needed: Option<(usize, Instant)>,
-    /// The size and the time of each active's last transaction, if that was large and met no quota.
+    /// The size and the time of each active's last transaction, if that was large.
     busy: BTreeMap<PartitionId, (usize, Instant)>,
+    throttled_at: Option<Instant>,
 }
 
 fn is_recent(at: Instant, now: Instant) -> bool {
@@ -63,7 +67,10 @@ impl Budget {
             self.needed = Some((bytes + if sample.throttle.is_zero() { share / GROWTH_DIVISOR } else { 0 }, now));
         }
         self.busy.retain(|partition, (_, at)| *partition != sample.partition && is_recent(*at, now));
-        if is_large && sample.throttle.is_zero() {
+        if !sample.throttle.is_zero() {
+            self.throttled_at = Some(now);
+            self.busy.clear();
+        } else if is_large && self.throttled_at.is_none_or(|at| now.saturating_duration_since(at) >= EVEN_AFTER_QUOTA) {
             self.busy.insert(sample.partition, (sample.bytes, now));
         }
         is_large

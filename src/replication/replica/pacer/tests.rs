@@ -129,7 +129,10 @@ fn a_busy_active_grows_beyond_the_shares_of_idle_ones_until_a_quota_shows() {
     };
     let sizes = [0; 22].map(|partition| fill(partition, 0));
     assert_eq!([sizes[0], sizes[10], sizes[21]], [5, 47, 554]);
-    assert_eq!([fill(1, 0), fill(0, 1), fill(0, 0)], [12, 601, 12]);
+    assert_eq!([fill(1, 0), fill(0, 1), fill(0, 0), fill(0, 0)], [12, 601, 12, 12]);
+    let later = now + budget::EVEN_AFTER_QUOTA;
+    pacer.record(sample(BASE, share(&pacer, 0, later), 0), later);
+    assert!(share(&pacer, 0, later) > share(&pacer, 1, later));
 }
 
 #[test]
