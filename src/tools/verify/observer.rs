@@ -1,13 +1,14 @@
 //! Reads topics with librdkafka, so that `verify` does not depend on the Kafka client whose results it checks.
 
 mod end;
+mod fetch_size;
 mod idle;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -20,15 +21,16 @@ use rdkafka::message::{BorrowedMessage, Headers as _};
 use rdkafka::{ClientConfig, Message, TopicPartitionList};
 
 use self::end::EndWatch;
+use self::fetch_size::FetchSize;
 use self::idle::IdleClients;
 use crate::librdkafka::{Context, client_config};
 
 type Client = Arc<BaseConsumer<Context>>;
+/// Connects a consumer with small fetches.
+type Fallback = Box<dyn FnOnce() -> Result<Client, LogError> + Send + Sync>;
 
 /// The maximum number of events in one `poll`.
 const EVENTS_MAX: usize = 1024;
-/// The fetch size for each millisecond of round-trip time.
-const FETCH_BYTES_PER_MS: u128 = 32 << 10;
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
@@ -41,7 +43,7 @@ pub struct Observer {
     timeout: Duration,
     queries: Client,
     idle: Arc<IdleClients>,
-    fetch_bytes: OnceLock<u128>,
+    fetch_size: Arc<FetchSize>,
 }
 
 impl Observer {
@@ -74,7 +76,7 @@ impl Observer {
             timeout: kafka.operation_timeout.get(),
             queries,
             idle: Arc::default(),
-            fetch_bytes: OnceLock::new(),
+            fetch_size: Arc::default(),
         })
     }
 
@@ -95,27 +97,33 @@ impl Observer {
         let mut config = self.client.clone();
         // `EndWatch` needs them.
         config.set("statistics.interval.ms", "1000");
-        if !self.properties.contains_key("max.partition.fetch.bytes") {
-            let bytes = self.fetch_bytes.get_or_init(|| fetch_bytes(self.round_trip(topic)));
-            config.set("max.partition.fetch.bytes", bytes.to_string());
+        let mut fallback = None;
+        if !self.properties.contains_key(fetch_size::PROPERTY) {
+            let small = config.set(fetch_size::PROPERTY, fetch_size::SMALL.to_string()).clone();
+            let bytes = self.fetch_size.bytes(|| self.round_trip(topic));
+            config.set(fetch_size::PROPERTY, bytes.to_string());
+            let (properties, cluster, name) = (self.properties.clone(), self.cluster.clone(), name.to_owned());
+            let size = Arc::clone(&self.fetch_size);
+            let connect_small = move || {
+                size.shrink();
+                connect(&small, &properties, &cluster, &name)
+            };
+            fallback = (bytes > fetch_size::SMALL).then(|| Box::new(connect_small) as Fallback);
         }
-        let client = self.idle.take().map_or_else(|| connect(&config, &self.properties, &self.cluster, name), Ok)?;
-        let idle = Arc::clone(&self.idle);
+        // An idle consumer may still have large fetches.
+        let idle = if self.fetch_size.has_shrunk() { None } else { self.idle.take() };
+        let client = idle.map_or_else(|| connect(&config, &self.properties, &self.cluster, name), Ok)?;
         Ok(TopicReader {
             client,
-            idle,
+            fallback,
+            heard_at: Instant::now(),
+            idle: Arc::clone(&self.idle),
             has_failed: false,
             topic: topic.to_owned(),
             timeout: self.timeout,
             ends: BTreeMap::new(),
         })
     }
-}
-
-/// Each partition has only one fetch in flight, so a distant broker needs large fetches. A near broker gets small fetches, because
-/// compressed records take many times their size in memory. Kafka still returns a batch that exceeds the limit.
-fn fetch_bytes(round_trip: Duration) -> u128 {
-    (round_trip.as_millis() * FETCH_BYTES_PER_MS).clamp(128 << 10, 1 << 20)
 }
 
 fn connect(client: &ClientConfig, properties: &Properties, cluster: &str, name: &str) -> Result<Client, LogError> {
@@ -176,6 +184,10 @@ impl Topics for Observer {
 
 struct TopicReader {
     client: Client,
+    /// Set while the client has large fetches.
+    fallback: Option<Fallback>,
+    /// When the client last had an event, or was assigned a partition.
+    heard_at: Instant,
     idle: Arc<IdleClients>,
     /// Further errors may be queued, and they do not name their topic.
     has_failed: bool,
@@ -198,6 +210,23 @@ impl TopicReader {
             rdkafka::Offset::Offset(offset) => Some(Offset(offset)),
             _ => None,
         }
+    }
+
+    /// Continues with small fetches if a large one does not arrive.
+    fn leave_large_fetches(&mut self) -> Result<(), LogError> {
+        let Some(connect) = self.fallback.take_if(|_| self.heard_at.elapsed() > fetch_size::LARGE_WAIT_MAX) else {
+            return Ok(());
+        };
+        let next = |(partition, end): (&PartitionId, &EndWatch)| {
+            (*partition, self.position(number(*partition)).unwrap_or(end.start))
+        };
+        let positions = Vec::from_iter(self.ends.iter().map(next));
+        self.client = connect()?;
+        for (partition, offset) in positions {
+            let list = self.partition_list(partition, rdkafka::Offset::Offset(offset.0))?;
+            self.client.incremental_assign(&list).map_err(log_error)?;
+        }
+        Ok(())
     }
 
     /// Returns whether the client had an event.
@@ -244,6 +273,7 @@ impl Reader for TopicReader {
         let position = self.partition_list(partition, rdkafka::Offset::Offset(offset.0))?;
         self.client.incremental_assign(&position).map_err(log_error)?;
         self.ends.insert(partition, EndWatch::new(offset, end));
+        self.heard_at = Instant::now();
         Ok(())
     }
 
@@ -260,10 +290,11 @@ impl Reader for TopicReader {
     fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) {
         self.idle.close_old();
         let mut wait = timeout;
-        for _ in 0..EVENTS_MAX {
-            if !self.poll_once(std::mem::take(&mut wait), sink) {
-                break;
-            }
+        if (0..EVENTS_MAX).take_while(|_| self.poll_once(std::mem::take(&mut wait), sink)).count() > 0 {
+            self.heard_at = Instant::now();
+        } else if let Err(error) = self.leave_large_fetches() {
+            self.has_failed = true;
+            self.ends.keys().for_each(|partition| sink(Event::Error(*partition, error.clone())));
         }
         let topic = self.client.context().take_statistics().and_then(|mut all| all.topics.remove(&self.topic));
         for (partition, watch) in &mut self.ends {

@@ -8,7 +8,7 @@ use hotspare_types::Offset;
 use rdkafka::statistics::Partition;
 
 pub(super) struct EndWatch {
-    start: Offset,
+    pub(super) start: Offset,
     /// The last stable offset at the time of assignment.
     end: Offset,
     eof: Option<Eof>,
