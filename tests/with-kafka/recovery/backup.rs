@@ -99,6 +99,9 @@ fn a_rehearsal_judges_its_limits_and_the_mirror_and_writes_only_its_report() {
         assert!(read("report.html").contains(&format!("Verdict: <strong class=\"{verdict}\">")));
         assert_eq!(read("junit.xml").contains("<failure"), verdict == "fail");
     };
+    operator.run("hotspare state export idle --config hotspare.toml", 0, &[]);
+    let on_original = format!("hotspare state import idle --config new.toml --dry-run --set input.topic={}", old.topic);
+    operator.run(&on_original, 0, &["newest input record is of 2024-01-01", "0 records to replay"]);
     rehearse("", 3, "does not have the last consumed records", "fail");
     mirror(&old, &new, 30);
     rehearse("--max-records 100 --max-backup-age 1h --max-replay-time 1h", 0, "100 records to replay", "pass");

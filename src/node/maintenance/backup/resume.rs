@@ -101,6 +101,7 @@ fn exact_offset(
     survey: &mut Survey<'_>,
 ) -> Result<Result<Offset, String>, LogError> {
     if source.is_same_topic {
+        survey.follow(source.next, source.fingerprint.iter().flat_map(|fingerprint| fingerprint.0.iter().copied()));
         return Ok(Ok(source.next));
     }
     let Some(fingerprint) = source.fingerprint.filter(|fingerprint| !fingerprint.is_empty()) else {
