@@ -101,6 +101,7 @@ pub fn run(
 ) -> Report {
     let now = WallTime(wall_clock_ms());
     let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let about = |ms: u64| Timespan::from_secs(ms.div_ceil(1000));
     let backup_ms = now.ms_since(findings.exported_at);
     let backup = format!("the backup is {} old", age(backup_ms));
     // The input was read up to where it ended when the planning reached each partition.
@@ -113,9 +114,9 @@ pub fn run(
     let to_replay = format!("there are {records} records to replay");
     let to_replay = limits.max_records.iter().fold(to_replay, |text, limit| format!("{text}; the limit is {limit}"));
     let restore_ms = ms(estimate::restore(planning, &findings));
-    let restore = format!("the restore would take about {}, without the start of the nodes", age(restore_ms));
+    let restore = format!("the restore would take about {}, without the start of the nodes", about(restore_ms));
     let (replay_ms, replay) = match estimate::replay(log, config, &mut plan, &findings.backlogs) {
-        Ok((time, basis)) => (Some(ms(time)), format!("the replay would take about {} {basis}", age(ms(time)))),
+        Ok((time, basis)) => (Some(ms(time)), format!("the replay would take about {} {basis}", about(ms(time)))),
         Err(error) => (None, format!("the replay cannot be timed: {error}")),
     };
     let checks = vec![

@@ -19,31 +19,44 @@ use crate::verify::reader::{RangeReader, input_record};
 /// The clock is read once for this many records.
 const RECORDS_PER_CHECK: u64 = 64;
 
-struct Discard(SchemaSource);
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Sample {
+    pub records: u64,
+    /// The changelog entries that a cluster would have written for them.
+    pub entries: u64,
+    /// Without the wait for the first record.
+    pub time: Duration,
+}
+
+struct Discard {
+    schemas: SchemaSource,
+    entries: u64,
+}
 
 impl Host for Discard {
     type Error = RecomputeError;
 
-    fn take(&mut self, _: &Store, _: &Batch) -> Result<(), RecomputeError> {
+    fn take(&mut self, _: &Store, batch: &Batch) -> Result<(), RecomputeError> {
+        self.entries += batch.entries().len() as u64;
         Ok(())
     }
 
     fn supply_schemas(&mut self, store: &mut Store, record: &InputRecord<'_>) -> Result<(), RecomputeError> {
-        Ok(self.0.supply(store, record)?)
+        Ok(self.schemas.supply(store, record)?)
     }
 }
 
-/// Applies the input to the store for about `within`. Returns the number of records, and their time without the wait for the first.
+/// Applies the input to the store for about `within`.
 pub fn sample(
     log: &dyn Topics,
     config: &Config,
     store: Store,
     offsets: Range<Offset>,
     within: Duration,
-) -> Result<(u64, Duration), RecomputeError> {
+) -> Result<Sample, RecomputeError> {
     let (stop, name) = (AtomicBool::new(false), store.settings().topic().to_owned());
     let input = RangeReader { log, topic: Topic::Input, name: &name, partition: store.partition(), stop: &stop };
-    let mut host = Discard(SchemaSource::new(&config.schema_registry, store.stored_schemas()));
+    let mut host = Discard { schemas: SchemaSource::new(&config.schema_registry, store.stored_schemas()), entries: 0 };
     let mut replay = Replay::new(store, Commits::WhenFull);
     let (mut records, mut began_at) = (0, None);
     let read = input.try_read(offsets.start, offsets.end, |record| {
@@ -56,7 +69,7 @@ pub fn sample(
     });
     match read {
         Ok(()) | Err(RecomputeError::Read(VerifyError::Interrupted)) => {
-            Ok((records, began_at.map_or(Duration::ZERO, |at| at.elapsed())))
+            Ok(Sample { records, entries: host.entries, time: began_at.map_or(Duration::ZERO, |at| at.elapsed()) })
         }
         Err(error) => Err(error),
     }
