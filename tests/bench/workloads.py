@@ -137,6 +137,10 @@ def meter_results(device: str, sent: Sequence[tuple[int, Sequence[float]]], size
         yield (device, "power", *span), sum(power * ms for power, ms in held[number]) / sum(ms for _, ms in held[number])
 
 
+# As in the peers and in the expected results, only readings close these windows.
+MINUTES = '[window]\ngrace = "1m"\nidle_close = "off"'
+
+
 @dataclass(frozen=True)
 class Workload:
     name: str
@@ -147,7 +151,7 @@ class Workload:
     time_pointer: str = "/time"
     values_pointer: str = "/object"
     settings: str = ""
-    tables: str = '[window]\ngrace = "1m"'
+    tables: str = MINUTES
     windows_ms: tuple[int, ...] = (WINDOW_MS,)
     schedule: Callable[[int, int, random.Random], Schedule] = sensors
     expressions: tuple[tuple[str, str], ...] = ()
@@ -206,7 +210,7 @@ PLAIN_METERS = Workload(
     "/ts",
     "",
     "",
-    HOURS_AND_DAYS.format(""),
+    HOURS_AND_DAYS.format('idle_close = "off"\n'),
     (HOUR_MS, DAY_MS),
     meters,
 )
@@ -215,7 +219,7 @@ WORKLOADS = {
     for workload in (
         Workload("small", small_record, ("value",), "dev-{:06}", "/device_id", "/ts", ""),
         Workload("envelope", envelope, CLIMATE),
-        Workload("envelope+alarms", envelope, CLIMATE, tables=f'[window]\ngrace = "1m"{ALARMS}'),
+        Workload("envelope+alarms", envelope, CLIMATE, tables=MINUTES + ALARMS),
         PLAIN_METERS,
         replace(PLAIN_METERS, name="meters+threshold", tables=PLAIN_METERS.tables + THRESHOLD),
         replace(PLAIN_METERS, name="meters+latest", tables=PLAIN_METERS.tables + LATEST),
