@@ -50,7 +50,7 @@ const IMPORTS: [(&str, &str); 20] = [
     ("verify", "types os machine readings windows kafka replica config registry device-table advice"),
     (
         "drill",
-        "types os machine readings windows kafka replica cluster-core cluster-agent config registry device-table api advice verify",
+        "types os machine readings windows kafka replica cluster-core cluster-agent config registry device-table api maintenance advice verify",
     ),
     (
         "cli",

@@ -11,9 +11,9 @@ use hotspare_maintenance::backup::{self, BackupError, Findings, ImportOptions, P
 use hotspare_os::wall_clock_ms;
 use hotspare_types::{Offset, PartitionId, WallTime};
 
+use crate::confirm_arguments::ConfirmArgs;
 use crate::failure::{CommandResult, Failure};
 use crate::report_files::{self, ReportFiles};
-use crate::state::ConfirmArgs;
 
 /// How far the clock that gave a time may be ahead of this machine's.
 const CLOCK_SKEW_MS: u64 = 60_000;

@@ -25,6 +25,7 @@ mod config_arguments;
 mod config_check;
 mod config_diff;
 mod config_init;
+mod confirm_arguments;
 mod dead_letters;
 mod demo;
 mod devices;

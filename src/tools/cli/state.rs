@@ -15,6 +15,7 @@ use hotspare_replica::checkpoint::CheckpointFile;
 use hotspare_types::{PartitionId, WallTime};
 use hotspare_windows::changelog::Counters;
 
+use crate::confirm_arguments::ConfirmArgs;
 use crate::failure::{CommandResult, Failure};
 use crate::import::ImportArgs;
 use crate::table::list;
@@ -67,16 +68,6 @@ pub(crate) struct RecoverArgs {
     partition: Vec<PartitionId>,
     #[command(flatten)]
     confirm: ConfirmArgs,
-}
-
-#[derive(Clone, Copy, Debug, clap::Args)]
-pub(crate) struct ConfirmArgs {
-    /// Do not ask for confirmation.
-    #[arg(long)]
-    yes: bool,
-    /// Only show what would happen.
-    #[arg(long)]
-    pub(crate) dry_run: bool,
 }
 
 fn refuse(why: &str) -> CommandResult {
