@@ -2,13 +2,12 @@
 
 use std::collections::VecDeque;
 
-use hotspare_kafka::{LogError, Record, Topic, Topics};
+use hotspare_kafka::{LogError, Topic, Topics};
 use hotspare_replica::scan::scan;
 use hotspare_types::{Offset, PartitionId};
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::Xxh3;
 
-use super::input::{END, Input};
+use super::input::{END, Input, RecordHash};
 use super::survey::Survey;
 
 /// The maximum number of input records in a fingerprint.
@@ -18,29 +17,6 @@ const RECORDS: usize = 32;
 /// retention has deleted the records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Fingerprint(pub(super) VecDeque<RecordHash>);
-
-/// The timestamp of a record and the hash of its key and value. Headers do not count, because mirrors may add some.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct RecordHash {
-    pub(super) timestamp_ms: i64,
-    pub(super) hash: u64,
-}
-
-impl RecordHash {
-    pub(super) fn of(record: &Record<'_>) -> Self {
-        let mut hasher = Xxh3::new();
-        for part in [record.key, record.value] {
-            hasher.update(&part.map_or(u64::MAX, |bytes| bytes.len() as u64).to_le_bytes());
-            hasher.update(part.unwrap_or_default());
-        }
-        Self { timestamp_ms: record.timestamp_ms, hash: hasher.digest() }
-    }
-
-    /// The same for a record and its copies.
-    pub(super) fn identity(self) -> u64 {
-        self.hash.wrapping_add_signed(self.timestamp_ms)
-    }
-}
 
 impl Fingerprint {
     /// Fingerprints the input records just before offset `next`. Returns `None` if that offset is out of range.

@@ -2,16 +2,39 @@
 
 use std::ops::Range;
 
-use hotspare_kafka::{LogError, Topic, Topics};
+use hotspare_kafka::{LogError, Record, Topic, Topics};
 use hotspare_replica::scan::scan;
 use hotspare_types::{Offset, PartitionId};
-
-use super::fingerprint::RecordHash;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::Xxh3;
 
 /// Stands for the end of the partition.
 pub(super) const END: Offset = Offset(i64::MAX);
 /// How many records a check for copies keeps in memory, or looks back.
 pub(super) const REMEMBERED: usize = 2_000_000;
+
+/// The timestamp of a record and the hash of its key and value. Headers do not count, because mirrors may add some.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct RecordHash {
+    pub(super) timestamp_ms: i64,
+    pub(super) hash: u64,
+}
+
+impl RecordHash {
+    pub(super) fn of(record: &Record<'_>) -> Self {
+        let mut hasher = Xxh3::new();
+        for part in [record.key, record.value] {
+            hasher.update(&part.map_or(u64::MAX, |bytes| bytes.len() as u64).to_le_bytes());
+            hasher.update(part.unwrap_or_default());
+        }
+        Self { timestamp_ms: record.timestamp_ms, hash: hasher.digest() }
+    }
+
+    /// The same for a record and its copies.
+    pub(super) fn identity(self) -> u64 {
+        self.hash.wrapping_add_signed(self.timestamp_ms)
+    }
+}
 
 pub(super) trait Input {
     /// No earlier record has this timestamp or a later one.

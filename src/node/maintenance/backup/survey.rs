@@ -5,8 +5,7 @@ use std::collections::{HashMap, HashSet};
 use hotspare_kafka::LogError;
 use hotspare_types::{Offset, WallTime};
 
-use super::fingerprint::RecordHash;
-use super::input::{END, Input, REMEMBERED};
+use super::input::{END, Input, REMEMBERED, RecordHash};
 
 /// The records from the start of a survey up to some point.
 #[derive(Clone, Copy, Debug, Default)]
