@@ -67,6 +67,8 @@ struct Planner<'a> {
     config: &'a Config,
     manifest: &'a Manifest,
     options: &'a ImportOptions,
+    /// The name of this import in its commits.
+    writer: String,
     topics: ClusterDescription,
     last_commits: BTreeMap<PartitionId, LastCommit>,
     /// The times that have to be found in the input, in ascending order.
@@ -104,6 +106,7 @@ pub(super) fn plan_backup(
         config,
         manifest,
         options,
+        writer: format!("{WRITER}{}", manifest.checksum()),
         topics,
         last_commits,
         times: &times,
@@ -134,8 +137,7 @@ impl Planner<'_> {
         let (partition, progress) = (file.header.partition, file.progress::<Counters>()?);
         let input_topic_id = self.topics.topics.get(settings.topic()).map(|it| it.id.clone()).unwrap_or_default();
         settings.input_of(partition).into_iter().for_each(|input| log.inputs().set(partition, input));
-        let writer = format!("{WRITER}{}", manifest.checksum());
-        let found = check_unused(log, config, partition, &writer)?;
+        let found = check_unused(log, config, partition, &self.writer)?;
         let exported = file.header.origin.clone().unwrap_or_default();
         let source = SourcePosition {
             next: progress.next_input_offset,
@@ -153,7 +155,7 @@ impl Planner<'_> {
             if keeps_receipts { valid_receipts(config, &self.topics, exported.receipts) } else { Receipts::default() };
         // With a receipt, the replay skips the events that the alarm topic has.
         let repeats_events = receipts.alarms.is_none() && !settings.alarms().is_empty() && !settings.is_retired();
-        let history_until = self.history_end(partition, &input_topic_id, &survey).filter(|_| repeats_events);
+        let history_until = if repeats_events { self.history_end(partition, &input_topic_id, &survey) } else { None };
         let imported_from = (repeats_events || options.lost_at.is_some()).then(|| ImportSource {
             cluster: manifest.cluster.clone(),
             kafka_cluster_id: file.header.kafka_cluster_id.clone(),
@@ -161,7 +163,7 @@ impl Planner<'_> {
             input_end: survey.whole.end.max(history_until.unwrap_or(offset)),
         });
         let origin = Origin {
-            node: writer,
+            node: self.writer.clone(),
             input_topic_id,
             input_leader_epoch: exported.input_leader_epoch.filter(|_| keeps_offsets),
             begun_anew_at: progress.commit + 1,
@@ -208,13 +210,15 @@ impl Planner<'_> {
                 survey.complete(&(log as &dyn Topics, partition), point.offset)?;
             }
         }
-        let Self { findings, copies, .. } = self;
-        let (offsets, records) = (point.offset..survey.whole.end, survey.whole.records);
-        findings.backlogs.push(Backlog { partition, offsets, records });
-        findings.newest = findings.newest.max(survey.whole.newest);
-        *copies = copies.iter().copied().chain(survey.copies.filter(|_| !source.is_same_topic)).reduce(Copies::merge);
-        let before_loss = options.lost_at.filter(|_| !source.is_same_topic).and_then(|at| survey.before(at).newest);
-        self.newest_before_loss.extend(before_loss.zip(Some(partition)));
+        let offsets = point.offset..survey.whole.end;
+        self.findings.backlogs.push(Backlog { partition, offsets, records: survey.whole.records });
+        self.findings.newest = self.findings.newest.max(survey.whole.newest);
+        if !source.is_same_topic {
+            self.copies = self.copies.into_iter().chain(survey.copies).reduce(Copies::merge);
+            if let Some(newest) = options.lost_at.and_then(|at| survey.before(at).newest) {
+                self.newest_before_loss.push((newest, partition));
+            }
+        }
         self.table_offsets.iter_mut().for_each(|(at, offsets)| offsets.push(survey.before(*at).end));
         Ok((point, survey))
     }
@@ -227,7 +231,7 @@ impl Planner<'_> {
         }
     }
 
-    /// The versions of the table name offsets of the old input. Those that a mirror has copied become due at their times instead.
+    /// Mirrored table versions hold offsets of the old input. Replaces them with the offsets of their timestamps in the new input.
     fn move_table_switches(&mut self, table: &TableTopic) {
         self.plan.devices.forget_offsets();
         let all = table.seals().zip(std::mem::take(&mut self.table_offsets));
