@@ -1,18 +1,18 @@
 //! `hotspare history`.
 
+mod report;
+
 use std::fmt::Write as _;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::ValueEnum as _;
 use hotspare_api::client::{Client, ClientArgs, Reply};
-use hotspare_api::document::{OngoingOutage, StatusDoc};
-use hotspare_api::responses::{HistoryDoc, OperationList};
+use hotspare_api::document::OngoingOutage;
+use hotspare_api::responses::HistoryDoc;
 use hotspare_api::{Exit, time};
 use hotspare_cluster_core::history::{CandidateReason, HistoryEvent, Incident, Outage, OutageKind, Phases};
-use hotspare_cluster_core::operation::{Operation, OperationKind};
-use hotspare_drill::html;
-use hotspare_drill::period::{Class, History, Period, Totals, duration};
+use hotspare_cluster_core::operation::Operation;
 use hotspare_types::printable;
 use hotspare_types::sensors::device_table::TableChange;
 use hotspare_types::units::age;
@@ -167,7 +167,11 @@ pub(crate) fn run(args: &HistoryArgs, out: &mut dyn Write) -> CommandResult {
         return Err(Failure::new(Exit::Usage, format!("--since {since} must be before --until {until}")));
     }
     if let Some(file) = &args.report {
-        return report(args, file, out);
+        let HistoryArgs { since, until, partition, objective, .. } = *args;
+        let kind = args.kind.and_then(|kind| kind.to_possible_value());
+        let kind = kind.as_ref().map(clap::builder::PossibleValue::get_name);
+        let request = report::Request { file, since, until, partition, kind, objective };
+        return report::write(&Client::new(&args.client), get_all(args)?.document()?, &request, out);
     }
     let limit = args.limit.unwrap_or(if args.since.is_some() { EVENTS_PER_PAGE } else { EVENTS_DEFAULT });
     let reply = get(args, limit)?;
@@ -222,44 +226,6 @@ fn path(args: &HistoryArgs, limit: u32) -> String {
         path.push_str(&format!("&kind={}", kind.get_name()));
     }
     path
-}
-
-fn report(args: &HistoryArgs, file: &Path, out: &mut dyn Write) -> CommandResult {
-    let client = Client::new(&args.client);
-    let HistoryDoc { events, standstills, ongoing_outage: ongoing, has_quorum, .. } = get_all(args)?.document()?;
-    let OperationList { operations: mut drills, .. } = client.get("/v1/operations")?.document()?;
-    drills.retain(|operation| matches!(operation.kind, OperationKind::Drill { .. }));
-    let status: StatusDoc = client.get("/v1/status")?.document()?;
-    let history = History {
-        events,
-        standstills,
-        ongoing,
-        drills,
-        partitions: status.partitions.len(),
-        lacks_quorum: has_quorum == Some(false),
-    };
-    let period = Period::new(history, args.since, args.until.unwrap_or(status.at).min(status.at));
-    // A selection of the history would give too high an availability.
-    let objective = if args.kind.is_none() && args.partition.is_none() { Some(args.objective) } else { None };
-    let page = html::history::page(&status.cluster, &period, objective);
-    hotspare_os::private_files::create(file)
-        .and_then(|mut file| file.write_all(page.as_bytes()))
-        .map_err(|error| Failure::other(format!("cannot write {}: {error}", file.display())))?;
-    writeln!(out, "{} events: {}", period.events.len(), file.display())?;
-    if let Some(objective) = objective {
-        writeln!(out, "{}\n{}", period.coverage(), period.describe_availability(objective))?;
-        for class in Class::ALL {
-            let Totals { count, downtime_ms, unprotected_ms } = period.totals(class);
-            writeln!(
-                out,
-                "{}: {count}; downtime {}; without a standby {}",
-                class.name(),
-                duration(downtime_ms),
-                duration(unprotected_ms)
-            )?;
-        }
-    }
-    Ok(Exit::Done)
 }
 
 /// Renders one line per event. `verbose` adds the evidence for each decision.
