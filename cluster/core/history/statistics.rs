@@ -15,6 +15,10 @@ const MONTH_MS: u64 = 30 * 24 * 60 * MINUTE_MS;
 const SAMPLES_MAX: usize = 20;
 /// A longer wait for a Raft leader means that the quorum was lost, which says nothing about the next failover.
 const ELECTION_MS_MAX: f64 = 10_000.0;
+/// This long after its end, late reports no longer change the start, the kind or the cause of an outage.
+const SETTLED_AFTER_MS: u64 = 10_000;
+/// The number of outages in [`Statistics::settled`].
+const SETTLED_MAX: usize = 20;
 
 /// The medians of the newest failovers of one sort, each by its slowest partition, without the time for which they were withheld.
 /// Those that waited for a lost broker show how fast Kafka heals, and do not count.
@@ -36,6 +40,8 @@ pub struct Statistics {
     pub switchover_pause_ms: Option<f64>,
     /// The outage of each kind that ended last.
     pub last: BTreeMap<OutageKind, Outage>,
+    /// The newest failovers, standstills and outages of drills that ended in the last day and no longer change. Newest first.
+    pub settled: Vec<Outage>,
     /// Durations of the outages that failovers ended: reason, name of the statistic, milliseconds.
     pub durations: Vec<(Reason, &'static str, f64)>,
     /// The failovers and switchovers of the last hour that have ended, by `kind/reason`.
@@ -59,6 +65,9 @@ impl Statistics {
     ) -> Self {
         let mut events: Vec<_> = events.into_iter().collect();
         let since = events.first().map(|first| first.at.max(now.before(MONTH_MS))).max(standstills.trimmed_before());
+        // A pending promotion may still join an outage that ended before it.
+        let pending = events.iter().filter(|event| event.result == EventResult::Pending);
+        let settled_before = pending.map(|event| event.at).fold(now, WallTime::min).before(SETTLED_AFTER_MS);
         events.retain(|event| {
             event.kind != EventKind::Initial && !matches!(event.result, EventResult::Pending | EventResult::Withheld)
         });
@@ -81,12 +90,19 @@ impl Statistics {
             silent: typical(failovers().filter(|event| event.reason == Reason::Silent)),
             switchover_pause_ms: typical_pause_ms(events.iter().copied()),
             last: last.into_iter().map(|(kind, outage)| (kind, outage.clone())).collect(),
+            settled: settled(&outages, now.before(24 * 60 * MINUTE_MS)..settled_before),
             durations: durations(failed(), now),
             last_hour,
             since,
             unavailable_ms: since.map_or(0.0, |since| unavailable_ms(&events, standstills, since)),
         }
     }
+}
+
+/// Leaves out routine switchovers, so that a rolling restart does not displace a failover.
+fn settled(outages: &[Outage], ended: std::ops::Range<WallTime>) -> Vec<Outage> {
+    let notable = outages.iter().rev().filter(|outage| outage.drill || outage.kind != OutageKind::Switchover);
+    notable.filter(|outage| ended.contains(&outage.until)).take(SETTLED_MAX).cloned().collect()
 }
 
 /// The median pause of the newest switchovers.

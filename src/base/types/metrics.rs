@@ -10,7 +10,7 @@ pub use meters::Meters;
 
 /// The maximum number of series that do not depend on cluster size. Excludes `process_*` and HTTP series, and counts
 /// one broker and one topic setting.
-pub const SERIES_FIXED: usize = 879;
+pub const SERIES_FIXED: usize = 899;
 /// Additional series per replica (on the Raft leader, per partition).
 pub const SERIES_OF_PARTITION: usize = 76;
 /// Additional series per peer.

@@ -202,6 +202,7 @@ pub(super) fn history(page: &mut Page, view: &View) {
     histograms(page, &all::FAILOVER_DURATION, pairs.collect(), &totals.durations);
     histograms(page, &all::FAILOVER_PHASE, all::FAILOVER_PHASE.label_combinations(), &totals.phases);
     last_outages(page, view);
+    outage_starts(page, view);
     page.fill(&all::UNAVAILABLE, |series| {
         series.init_zeros();
         for kind in [OutageKind::Failover, OutageKind::Switchover, OutageKind::Standstill] {
@@ -229,6 +230,20 @@ fn last_outages(page: &mut Page, view: &View) {
     });
     recovery_times(page, &all::OUTAGE_LAST_CAUGHT_UP, view, |outage| outage.caught_up_ms);
     recovery_times(page, &all::OUTAGE_LAST_PROTECTED, view, |outage| outage.protected_ms);
+}
+
+/// Exports one series for each outage, which the dashboards draw as a mark. Prometheus keeps whatever it has scraped once, so an
+/// outage is exported only when it no longer changes.
+fn outage_starts(page: &mut Page, view: &View) {
+    // Without a quorum, the node's history may end in the middle of an outage.
+    if !has_quorum(view) {
+        return;
+    }
+    page.fill(&all::OUTAGE_START, |series| {
+        for Outage { kind, cause, drill, at, .. } in &view.statistics.settled {
+            series.add(&[kind.name(), cause, &drill.to_string(), &at.to_string()], seconds(at.0));
+        }
+    });
 }
 
 fn recovery_times(page: &mut Page, metric: &Metric, view: &View, time_ms: fn(&Outage) -> Option<f64>) {

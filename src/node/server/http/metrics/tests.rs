@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use hotspare_api::status::status;
-use hotspare_cluster_core::history::{Incident, Statistics, Totals};
+use hotspare_cluster_core::history::{EventKind, EventResult, HistoryEvent, Incident, Outage, Statistics, Totals};
 use hotspare_cluster_core::operation::Pause;
 use hotspare_cluster_core::view::{NodeView, PartitionView, View};
 use hotspare_replica::pacer::{Adjustment, Interval};
@@ -108,6 +108,8 @@ fn see_everything(scene: &mut Scene) {
     scene.view.recent_incidents = incidents();
     drill(&mut scene.view);
     scene.view.statistics = Statistics::of_events(&hotspare_api::fixture::events(), NOW);
+    let failovers: Vec<_> = (1..=30).rev().map(|minutes| failover(60 * minutes)).collect();
+    scene.view.statistics.settled = Statistics::of_events(&failovers, NOW).settled;
     let drilled = scene.view.totals.drill_failovers.get_or_insert_default();
     for reason in FAILOVER_REASONS {
         drilled
@@ -120,6 +122,12 @@ fn see_everything(scene: &mut Scene) {
     scene.replicas.entry(PartitionId(0)).and_modify(|status| {
         status.role = Role::Restoring;
     });
+}
+
+/// A successful failover that was decided this many seconds ago.
+fn failover(age_s: u64) -> HistoryEvent {
+    let event = hotspare_api::fixture::events().into_iter().find(|event| event.kind == EventKind::Failover).unwrap();
+    HistoryEvent { seq: 100_000 - age_s, at: NOW.before(1000 * age_s), ..event }
 }
 
 /// Adds completed drills and a running drill.
@@ -538,6 +546,40 @@ fn incidents_are_counted_by_kind_and_a_loss_names_its_windows() {
     ] {
         assert!(lines.contains(&line.to_owned()), "{line}");
     }
+}
+
+/// The outages of a history that a node exports.
+fn outage_starts(events: &[HistoryEvent], change: fn(&mut View)) -> Vec<String> {
+    let mut lines = scrape(|scene| {
+        see_everything(scene);
+        scene.view.statistics = Statistics::of_events(events, NOW);
+        change(&mut scene.view);
+    });
+    lines.retain(|line| line.starts_with("hotspare_outage_start_timestamp_seconds"));
+    lines
+}
+
+#[test]
+fn a_real_failover_and_a_drill_in_the_same_scrape_are_told_apart() {
+    let (drill, real) = (HistoryEvent { drill: true, ..failover(61) }, failover(60));
+    let second_partition = HistoryEvent { seq: real.seq + 1, partition: PartitionId(7), ..real.clone() };
+    let expected = [&real, &drill].map(|event| {
+        let labels = format!(r#"kind="failover",cause="process_dead",drill="{}""#, event.drill);
+        let at = Outage::all([event], [])[0].at;
+        format!(r#"hotspare_outage_start_timestamp_seconds{{{labels},at="{at}"}} {}"#, super::seconds(at.0))
+    });
+    assert_eq!(outage_starts(&[drill, real, second_partition], |_| {}), expected);
+}
+
+#[test]
+fn an_outage_is_exported_for_a_day_once_it_no_longer_changes() {
+    let count = |events: &[HistoryEvent]| outage_starts(events, |_| {}).len();
+    assert_eq!([5, 15, 86_000, 87_000].map(|age_s| count(&[failover(age_s)])), [0, 1, 1, 0]);
+    let pending = HistoryEvent { result: EventResult::Pending, partition: PartitionId(7), ..failover(59) };
+    assert_eq!(count(&[failover(600), failover(60), pending]), 1);
+    assert_eq!(outage_starts(&[failover(60)], |view| view.leader = None), [] as [String; 0]);
+    let switchover = HistoryEvent { kind: EventKind::Switchover, pause_ms: Some(30.0), ..failover(60) };
+    assert_eq!([false, true].map(|drill| count(&[HistoryEvent { drill, ..switchover.clone() }])), [0, 1]);
 }
 
 #[test]
