@@ -24,6 +24,7 @@ from grafana_foundation_sdk.models.dashboard import (
     VariableOption,
     VariableRefresh,
 )
+from marks import annotations
 
 SOURCE = DataSourceRef(type_val="prometheus", uid="${datasource}")
 C = 'cluster=~"$cluster"'
@@ -34,8 +35,6 @@ OBJECTIVES = (f'max by (failure) (cluster_failure:hotspare_failover_objective_se
 # 1 for each cluster whose Raft leader is scraped and has a quorum. Only that node reports the state of the whole cluster.
 LED = f"max by (cluster) (hotspare_raft_is_leader{{{C}}} * hotspare_raft_has_leader{{{C}}}) == 1"
 KNOWN = f"max by (cluster) (last_over_time(hotspare_raft_has_leader{{{C}}}[1d]))"
-# A drill ran between two points of a graph, however far apart they are.
-DRILLED = f'min_over_time(cluster:hotspare_drill_age_seconds:min{{{C}}}[$__rate_interval]) < 60'
 
 
 def query(expr, legend="", instant=False, form=None):
@@ -91,15 +90,6 @@ def lines(title, text, *targets, unit="none", width=12, stack=False):
 
 
 def board(uid, title, since="now-1h"):
-    failovers = (
-        db.AnnotationQuery()
-        .name("failovers")
-        .datasource(SOURCE)
-        .enable(True)
-        .icon_color("red")
-        .expr(f'sum by (reason) (max by (cluster, kind, reason, result) (increase(hotspare_failovers_total{{{C},kind="failover"}}[$__rate_interval]))) > 0')
-    )
-    drilled = db.AnnotationQuery().name("drills").datasource(SOURCE).enable(True).icon_color("blue").expr(DRILLED)
     link = db.DashboardLink("hotspare").type(DashboardLinkType.DASHBOARDS).tags(["hotspare"]).include_vars(True).keep_time(True)
     variable = lambda name, q: (
         db.QueryVariable(name).datasource(SOURCE).query(q).refresh(VariableRefresh.ON_TIME_RANGE_CHANGED).include_all(True).multi(True).current(ALL)
@@ -112,8 +102,6 @@ def board(uid, title, since="now-1h"):
         .time(since, "now")
         .tooltip(1)
         .link(link)
-        .annotation(failovers)
-        .annotation(drilled)
         .with_variable(db.DatasourceVariable("datasource").type("prometheus"))
         # The namespace only narrows the list of clusters: recording rules know no namespace, and elsewhere than on Kubernetes there
         # is none. So "All" clusters are those of the list, and not ".*".
@@ -129,8 +117,10 @@ def overview():
             "One row a partition and node: 1 while that node is the active.",
             query(f'max by (partition, slot) (hotspare_replica_role{{{CS},role="active"}})', "{{partition}} on {{slot}}"))
     )
+    # The builder writes 0 or "" for what is not set, and Grafana takes that instead of its default.
+    colours = heatmap.HeatmapColorOptions().scheme("Oranges").steps(64).exponent(0.5).fill("dark-orange")
     durations = put(
-        heatmap.Panel().unit("s").color(heatmap.HeatmapColorOptions().scheme("Oranges")), "Downtime of partitions in failovers", 12, 9,
+        heatmap.Panel().y_axis(heatmap.YAxisConfig().unit("s")).color(colours), "Downtime of partitions in failovers", 12, 9,
         "One sample for each partition. An outage lasts as long as its slowest partition.",
         query(f'sum by (le) (max by (cluster, reason, le) (increase(hotspare_failover_duration_seconds_bucket{{{C},kind="failover"}}[$__rate_interval])))', "{{le}}", form="heatmap"))
     objectives = lines(
@@ -208,9 +198,9 @@ def pipeline():
         .with_panel(lines("Input records", "Exact, from progress records.", (f'max by (partition) (rate(hotspare_input_records_total{{{C}}}[$__rate_interval]))', "{{partition}}"), unit="ops"))
         .with_panel(lines("Readings by outcome", "Each candidate has one.", (f'sum by (outcome) (cluster_partition_outcome:hotspare_readings:rate1m{{{C}}})', "{{outcome}}"), unit="ops", stack=True))
         .with_panel(lines("Rejections by reason", "They are in the dead-letter topic.", (f'sum by (reason) (max by (partition, reason) (rate(hotspare_readings_rejected_total{{{C}}}[$__rate_interval])))', "{{reason}}"), unit="ops"))
-        .with_panel(tile("Readings unaccounted", "Must be 0: every candidate has an outcome.", f'max by (cluster) (abs(hotspare_readings_unaccounted{{{C}}}))', steps=((None, "green"), (1, "red"))))
-        .with_panel(tile("Devices on two partitions", "Their windows are split.", f'max by (cluster) (hotspare_devices_on_two_partitions{{{C}}})', steps=((None, "green"), (1, "orange"))))
         .with_panel(lines("Final windows", "A second.", (f'max by (partition) (rate(hotspare_windows_final_total{{{C}}}[$__rate_interval]))', "{{partition}}"), unit="ops"))
+        .with_panel(tile("Readings unaccounted", "Must be 0: every candidate has an outcome.", f'max by (cluster) (abs(hotspare_readings_unaccounted{{{C}}}))', steps=((None, "green"), (1, "red")), width=12))
+        .with_panel(tile("Devices on two partitions", "Their windows are split.", f'max by (cluster) (hotspare_devices_on_two_partitions{{{C}}})', steps=((None, "green"), (1, "orange")), width=12))
         .with_row(db.Row("Alarms"))
         .with_panel(lines("Open alarms", "By rule. Empty without an [[alarm]].", (f'sum by (alarm) (max by (partition, alarm) (hotspare_alarms_open{{{C}}}))', "{{alarm}}"), stack=True))
         .with_panel(lines("Conditions without a result", "These readings raise and clear nothing.", (f'sum by (alarm) (rate(hotspare_alarm_failures_total{{{C}}}[$__rate_interval]))', "{{alarm}}"), unit="ops"))
@@ -236,6 +226,8 @@ def drills() -> db.Dashboard:
     ended = f"max by (cluster, scenario, verdict) (hotspare_drills_total{{{C}}})"
     return (
         board("hotspare-drills", "hotspare: Drills", "now-30d")
+        # Prometheus needs seconds to find the versions and settings of 30 days.
+        .refresh("5m")
         .with_panel(tile("Last drill", "Since it ended. An alert tells of 35 days.", f"time() - max by (cluster) (hotspare_drill_last_timestamp_seconds{{{C}}})", "s", ((None, "green"), (35 * 86400, "orange")), may_be_none=True))
         .with_panel(tile("Last drill of each scenario", "Since it ended.", f"time() - max by (cluster, scenario) (hotspare_drill_last_timestamp_seconds{{{C}}})", "s", width=12, legend="{{scenario}}", may_be_none=True))
         .with_panel(tile("Verdicts", "Of all drills so far.", f"sum by (cluster, verdict) ({ended})", width=8, legend="{{verdict}}", may_be_none=True))
@@ -249,7 +241,9 @@ def drills() -> db.Dashboard:
 
 def main(folder):
     for name, build in (("overview", overview), ("partitions", partitions), ("pipeline", pipeline), ("drills", drills)):
-        text = JSONEncoder(sort_keys=True, indent=2).encode(build().build())
+        # The builder of annotations lacks the fields of the Prometheus data source.
+        dashboard = build().build().to_json() | {"annotations": {"list": annotations(SOURCE.to_json(), C)}}
+        text = JSONEncoder(sort_keys=True, indent=2).encode(dashboard)
         Dashboard.from_json(json.loads(text))  # Grafana's published types can read it.
         Path(folder, f"{name}.json").write_text(text + "\n", encoding="utf-8")
 

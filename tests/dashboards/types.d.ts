@@ -16,8 +16,9 @@ type Panel<Type, Options, Custom> = { type: Type } & Json<
 >;
 
 export type DashboardJson = Json<Omit<grafana.Dashboard, "annotations" | "templating" | "panels">> & {
-  // Grafana's Python SDK writes these four further fields. The Prometheus data source reads `expr`, and only interval variables use `auto`.
-  annotations: { list: Json<grafana.AnnotationQuery & { expr: string }>[] };
+  // The Prometheus data source reads these further fields.
+  annotations: { list: Json<grafana.AnnotationQuery & { expr: string; titleFormat: string; textFormat: string; useValueForTime: boolean }>[] };
+  // Grafana's Python SDK writes these further fields, which only interval variables use.
   templating: { list: Json<grafana.VariableModel & { auto: boolean; auto_count: number; auto_min: string }>[] };
   panels: (
     | ({ type: "row" } & Json<grafana.RowPanel>)

@@ -4,6 +4,7 @@ mod counters;
 mod dashboards;
 mod expressions;
 mod latency;
+mod marks;
 pub mod prometheus;
 mod scrape;
 mod tiles;

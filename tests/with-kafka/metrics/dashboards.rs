@@ -12,6 +12,7 @@ use hotspare_harness::{WITHIN, skip, wait_until_or_explain};
 use hotspare_types::WallTime;
 use serde_json::Value;
 
+use super::marks::wait_for_marks;
 use super::prometheus::{Prometheus, panels};
 use super::tiles::{wait_for_healthy_tiles, wait_for_tiles, wait_for_unknown_tiles};
 use crate::drill::{Drill, TOKEN};
@@ -295,7 +296,9 @@ fn all_surfaces_show_the_outages_of_a_kill_a_kafka_outage_and_stopped_nodes() {
     observe(&mut cluster, "planned_stop", |cluster| restart_all(cluster, &prometheus, Node::sigterm));
     let compare = || differences(&cluster, &prometheus);
     wait_until_or_explain("the panels agree", WITHIN, || compare().is_empty().then_some(()), || compare().join("\n"));
+    let faults_ended = WallTime(hotspare_os::wall_clock_ms());
     lose_quorum(&mut cluster, &prometheus);
     wait_for_healthy_tiles(&prometheus);
     refused_input_degrades_the_cluster(&mut cluster);
+    wait_for_marks(&cluster, &prometheus, faults_ended);
 }

@@ -12,9 +12,11 @@ use hotspare_harness::node::Node;
 use hotspare_harness::ports::Port;
 use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_harness::{WITHIN, skip, wait_until};
+use hotspare_types::WallTime;
 use serde_json::Value;
 
 use super::expressions::{check, read, records, rule_expressions};
+use super::marks::{is_mark, wait_for_marks};
 
 /// The rules, with evaluation interval and subquery step shortened to one second.
 fn quick_rules() -> String {
@@ -158,6 +160,7 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
         (prometheus.query(r#"count_over_time(up{job="hotspare"}[1m]) > 1"#, 0.0).len() == 3).then_some(())
     });
     assert_eq!(prometheus.alerts(fired), BTreeSet::new(), "nothing has happened yet");
+    let mut restarts = Vec::new();
     for partition in [0, 1] {
         let active = cluster.wait_active(partition, WITHIN);
         let down = format!(r#"up{{job="hotspare",instance="{}"}} == 0"#, cluster.nodes[active].http);
@@ -168,6 +171,7 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
             let pending = prometheus.alerts(r#"ALERTS{alertstate="pending"}"#).contains("HotspareNodeDown");
             (pending && !prometheus.query(&down, 0.0).is_empty()).then_some(())
         });
+        restarts.push(WallTime(hotspare_os::wall_clock_ms()));
         cluster.nodes[active].start();
         cluster.wait_ready();
         wait_until("the alert waits no longer", WITHIN, || {
@@ -193,6 +197,7 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
     assert!(prometheus.query(unplanned, 660.0).is_empty(), "it resolves ten minutes later");
     every_expression_gives_data(&prometheus, &cluster, &mut workload);
     history_gives_a_report(&cluster);
+    wait_for_marks(&cluster, &prometheus, restarts[0]);
 }
 
 /// `hotspare history --out`, from the same cluster.
@@ -212,12 +217,7 @@ fn history_gives_a_report(cluster: &TestCluster<'_>) {
         history["outages"].as_array().expect("a list").iter().map(|outage| &outage["events"][0]).collect();
     assert!(!slowest.is_empty(), "{history}");
     for event in cluster.history().iter().filter(|event| slowest.contains(&&event["seq"])) {
-        let shown = format!(
-            ">{}: {}, partition {}<",
-            event["seq"],
-            event["reason"].as_str().expect("a reason"),
-            event["partition"]
-        );
+        let shown = format!(">event {}, partition {}<", event["seq"], event["partition"]);
         assert!(html.contains(&shown), "{shown}");
     }
 }
@@ -226,7 +226,8 @@ fn every_expression_gives_data(prometheus: &Prometheus, cluster: &TestCluster<'_
     let rules = rule_expressions(&quick_rules());
     let mut expressions: Vec<(String, String)> =
         rules.iter().map(|text| ("a rule".to_owned(), compared(text))).collect();
-    for (title, text) in panels() {
+    // A mark gives data only after its event, so `wait_for_marks` compares the marks with the history instead.
+    for (title, text) in panels().into_iter().filter(|(title, _)| !is_mark(title)) {
         let text = compared(&text).replace("$cluster", ".*").replace("$slot", ".*");
         // Raft last wrote its log at the kills, which can be minutes ago on a busy machine.
         let rate_interval = if text.contains("hotspare_raft_") { "10m" } else { "30s" };
