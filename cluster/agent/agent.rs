@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use hotspare_cluster_core::assignment::Assignments;
 use hotspare_cluster_core::detector::ms;
 use hotspare_cluster_core::drill::Fault;
-use hotspare_cluster_core::history::{HistoryEvent, Incident, Standstill, Stop};
+use hotspare_cluster_core::history::{CompleteSince, HistoryEvent, Incident, Standstill, Stop};
 use hotspare_cluster_core::operation::{
     Operation, OperationError, OperationRequest, OperationResponse, Task, TokenHash,
 };
@@ -166,6 +166,12 @@ impl Cluster {
     #[must_use]
     pub fn incidents(&self) -> Vec<Incident> {
         self.node.look(|known, cx| incidents::known(known, cx.state, |_| true))
+    }
+
+    /// Since when the lists of the history have all their entries.
+    #[must_use]
+    pub fn complete_since(&self) -> CompleteSince {
+        self.node.replicated.read().complete_since()
     }
 
     /// The standstills of the history, newest last.

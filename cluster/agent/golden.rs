@@ -201,6 +201,7 @@ fn operations() -> Vec<OperationKind> {
         OperationKind::Remove { slot: slot() },
         OperationKind::Replace { slot: slot() },
         OperationKind::Finalize { level: 3 },
+        OperationKind::ChangeVersion { slot: slot(), version_before: "0.7.0".into(), version: "0.7.1".into() },
         OperationKind::Configure { settings: "{}".into(), before: Some("7f3c".into()) },
         OperationKind::RestartInput { which: which.clone(), from: InputPosition::Start },
         OperationKind::ResetDevice { device: "meter-7".into(), time: Some(WallTime(0)) },
@@ -270,6 +271,7 @@ fn commands() -> Vec<Command> {
             zone: String::new(),
             format_level: 2,
         },
+        Command::NodeVersion { node: NodeId(3), version: "0.7.0".into(), at: AT },
         Command::Stopping { node: NodeId(3), incarnation: 77 },
         Command::GiveUp { operation: OperationId(812), partition: P, detail: "no_candidate".into(), at: AT },
         Command::TaskEnded { operation: OperationId(812), partition: P, is_done: true, detail: "done".into(), at: AT },
@@ -404,7 +406,7 @@ fn the_state_survives_its_own_commands_of_every_kind() {
         let name = serde_json::to_value(&command).unwrap()["do"].as_str().unwrap().to_owned();
         applied.insert(name, state.apply(index, command, 100));
     }
-    assert_eq!(applied.len(), 20, "{:?}", applied.keys());
+    assert_eq!(applied.len(), 21, "{:?}", applied.keys());
     let json = serde_json::to_string(&state).unwrap();
     assert_eq!(serde_json::from_str::<hotspare_cluster_core::state::State>(&json).unwrap(), state);
 }

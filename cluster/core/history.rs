@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use hotspare_types::metrics::TOTAL_BOUNDS_S;
 use hotspare_types::{Epoch, NodeId, PartitionId, WallTime, invariants};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 mod counted;
@@ -30,6 +31,19 @@ pub use totals::{LastChange, Totals, phases_by_name};
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
 pub(crate) fn whole_ms(ms: f64) -> u64 {
     ms as u64
+}
+
+/// Since when each list of the history is complete. Entries that began earlier may have been dropped. Null if none was dropped.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CompleteSince {
+    /// Events and standstills, and the outages that they add up to.
+    pub outages: Option<WallTime>,
+    pub incidents: Option<WallTime>,
+    pub drills: Option<WallTime>,
+    /// Operations that forget, reset or release devices, and the listed changes of the device table.
+    pub devices: Option<WallTime>,
+    /// All other operations.
+    pub operations: Option<WallTime>,
 }
 
 /// The most recent events, and counters that also cover trimmed events.
@@ -67,6 +81,13 @@ impl History {
         let first = self.events.front().map_or(0, |event| event.seq);
         invariants::uphold(invariants::history_without_holes(first, self.next_seq, self.events.len()), None);
         self.next_seq
+    }
+
+    /// See [`CompleteSince::outages`].
+    pub(crate) fn outages_complete_since(&self) -> Option<WallTime> {
+        // A dropped event may share its millisecond with the oldest one.
+        let events = self.events.front().filter(|oldest| oldest.seq > 1).map(|oldest| oldest.at.after(1));
+        events.into_iter().chain(self.standstills.trimmed_before()).max()
     }
 
     /// Finds the retained promotion event of a partition and epoch.

@@ -1,7 +1,8 @@
 //! Operations that operators request, and their progress.
 //!
 //! To add an operation, add an [`OperationKind`] and its format level here. The compiler then asks for its check in
-//! `planner/preflight.rs` and its effect in `state/operations.rs`.
+//! `planner/preflight.rs`, its effect in `state/operations.rs`, its group in `state/retention.rs` and its wording in
+//! `operation/summary.rs`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,6 +15,8 @@ use strum::IntoStaticStr;
 
 use crate::drill::Verdict;
 use crate::history::{NodeRef, Phases};
+
+mod summary;
 
 /// Selects the partitions of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -82,6 +85,8 @@ pub enum OperationKind {
     },
     /// Raises the cluster's format level. Programs that do not support the level can no longer start.
     Finalize { level: u32 },
+    /// Records that a node has started with another version. Nobody can request it. From format level 10 on.
+    ChangeVersion { slot: Slot, version_before: String, version: String },
     /// Declares a node's disk lost, so that an empty disk can take over its slot immediately.
     Replace { slot: Slot },
     /// Takes the exclusive lease for a drill. Repeating the request renews the lease.
@@ -384,7 +389,7 @@ pub struct Operation {
     /// When the lease of a drill expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<WallTime>,
-    /// For `configure`, each changed setting with its old and its new value. Empty before format level 7.
+    /// For `configure`, each changed setting with its old and its new value. For `finalize`, the old and the new version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<String>,
     /// One step for each affected partition.
@@ -395,6 +400,17 @@ impl Operation {
     /// Whether the step for this partition is still waiting.
     pub fn awaits(&self, partition: PartitionId) -> bool {
         self.steps.iter().any(|step| step.partition == partition && step.state == StepState::Waiting)
+    }
+
+    /// Whether the operation affects this partition. An operation on a node or on the whole cluster affects all partitions.
+    #[must_use]
+    pub fn affects(&self, partition: PartitionId) -> bool {
+        match self.kind {
+            OperationKind::Pause { partition: paused, .. } | OperationKind::Resume { partition: paused } => {
+                paused.is_none_or(|paused| paused == partition)
+            }
+            _ => self.steps.is_empty() || self.steps.iter().any(|step| step.partition == partition),
+        }
     }
 
     /// Identifies the settings that this operation has replaced, if it is a completed `config apply`.

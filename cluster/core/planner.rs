@@ -236,7 +236,7 @@ fn switchovers_in_progress(state: &State) -> usize {
     state.partitions.values().filter(|entry| promotions::is_ordered(entry, EventKind::Switchover)).count()
 }
 
-/// Records changed incarnations, addresses, zones and format levels in the replicated state.
+/// Records changed incarnations, addresses, zones, format levels and versions in the replicated state.
 fn register_nodes(survey: &Survey<'_>, state: &State, plan: &mut Plan) {
     for (id, node) in &state.nodes {
         let Some(seen) = survey.nodes.get(id) else {
@@ -255,6 +255,9 @@ fn register_nodes(survey: &Survey<'_>, state: &State, plan: &mut Plan) {
             let address = seen.address.clone();
             let zone = seen.zone.clone();
             plan.commands.push(Command::NodeUp { node: *id, incarnation, address, zone, format_level: level });
+        }
+        if state.records_versions() && node.version != seen.version {
+            plan.commands.push(Command::NodeVersion { node: *id, version: seen.version.clone(), at: survey.wall });
         }
     }
 }

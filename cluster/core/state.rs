@@ -16,8 +16,10 @@ mod migrations;
 mod operations;
 mod progress;
 mod promotions;
+mod retention;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 pub use command::{Batch, Command, NewNode, OrderCommand, Timing, WithheldCommand};
 pub use membership::Recovery;
@@ -70,6 +72,9 @@ pub struct Node {
     /// The highest format level that the node supports. 0 (not reported) means level 1.
     #[serde(default)]
     pub format_level: u32,
+    /// The version of the node's binary. Empty before format level 10.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) version: String,
     /// The previous holder of this slot, until it has left the Raft group.
     pub replaces: Option<NodeId>,
 }
@@ -202,6 +207,7 @@ impl State {
                 }
                 None => ignored("no such node"),
             },
+            Command::NodeVersion { node, version, at } => self.record_version(node, version, at),
             Command::Stopping { node, incarnation } => match self.nodes.get_mut(&node) {
                 Some(known) if known.incarnation == incarnation => {
                     known.stopping = true;

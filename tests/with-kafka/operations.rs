@@ -353,9 +353,20 @@ fn while_paused_a_dead_active_stays_dead_and_that_is_recorded() {
     // A manual failover works during a pause.
     let out = tokens.ok(&cluster, 0, &["failover", "0", "--reason", "now", "--wait", "90s"]);
     assert!(out.contains("done"), "{out}");
-    tokens.ok(&cluster, 0, &["resume"]);
+    tokens.ok(&cluster, 0, &["resume", "--reason", "work is over"]);
     cluster.nodes[active].start();
     cluster.wait_ready();
+    let history = cluster.wait_until("the history has the three operations", WITHIN, |cluster| {
+        Some(tokens.ok(cluster, 0, &["history", "--kind", "operation"])).filter(|text| text.lines().count() == 3)
+    });
+    let slot = &cluster.nodes[active].slot;
+    for entry in [
+        "op-1  pause automatic changes of the cluster for 1h  by alice  done  network work\n",
+        &format!("op-2  fail over partition 0 from {slot} to hotspare-"),
+        "op-3  resume automatic changes of the cluster  by alice  done  work is over\n",
+    ] {
+        assert!(history.contains(entry), "{entry} in {history}");
+    }
     let active = cluster.wait_active(0, WITHIN);
     cluster.nodes[active].kill9();
     cluster.wait_active(0, WITHIN);

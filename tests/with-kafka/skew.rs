@@ -79,6 +79,12 @@ fn act_through_each(cluster: &TestCluster<'_>, token: &Path) {
     }
 }
 
+/// Waits until every node has an operation with this summary in its history.
+fn wait_for_operation(cluster: &mut TestCluster<'_>, summary: &str) {
+    let is_listed = |node: &Node| node.http_get("/v1/history?kind=operation").is_ok_and(|it| it.body.contains(summary));
+    cluster.wait_until(summary, WITHIN, |cluster| cluster.nodes.iter().all(is_listed).then_some(()));
+}
+
 /// Kills the active of a mixed-version cluster.
 fn one_dies(cluster: &mut TestCluster<'_>, workload: &mut Workload) {
     let active = cluster.wait_active(0, WITHIN);
@@ -131,6 +137,8 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
     assert_eq!(said.matches(&version).count(), 3, "{said}");
     let (code, said) = upgrade(&cluster, &token, &["finalize", "--reason", "calm for a day", "--wait", "60s"]);
     assert!(code == 0 && said.contains(&format!("format level {FORMAT_LEVEL} → {next}")), "{code} {said}");
+    wait_for_operation(&mut cluster, &format!("change hotspare-2 from version {current} to {version}"));
+    wait_for_operation(&mut cluster, &format!("version {current} → {version}, format level {FORMAT_LEVEL} → {next}"));
     one_dies(&mut cluster, &mut workload);
     // The old version is now refused, with its old volume and with an empty one.
     cluster.nodes[0].sigterm();
@@ -300,6 +308,8 @@ fn a_rolling_upgrade_from_the_previous_release_changes_no_output() {
         revive(&mut cluster.nodes);
         (cluster.nodes.iter().all(Node::is_ready) && has_level(cluster, FORMAT_LEVEL)).then_some(())
     });
+    let version = env!("CARGO_PKG_VERSION");
+    wait_for_operation(&mut cluster, &format!("finalize the upgrade: version 0.6.0 → {version}, format level 9 → 10"));
     act_through_each(&cluster, &token);
     one_dies(&mut cluster, &mut workload);
     cluster.broker.produce(&cluster.topic, &workload.chunk(400));

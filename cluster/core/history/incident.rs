@@ -78,6 +78,13 @@ impl Incidents {
         self.0.push(incident);
     }
 
+    /// The time before which incidents may have been dropped.
+    pub(crate) fn trimmed_before(&self) -> Option<WallTime> {
+        let oldest_of_full_kind =
+            |kind: &IncidentKind| self.iter().rev().filter(|known| known.kind == *kind).nth(PER_KIND_MAX - 1);
+        IncidentKind::ALL.iter().filter_map(oldest_of_full_kind).map(|oldest| oldest.at.after(1)).max()
+    }
+
     pub fn remove(&mut self, incident: &Incident) {
         self.0.retain(|known| known != incident);
     }
@@ -109,10 +116,12 @@ mod tests {
     fn repairs_never_evict_a_loss() {
         let mut incidents = Incidents::default();
         incidents.insert(incident(0, IncidentKind::OutputsLost, "lost"));
+        assert_eq!(incidents.trimmed_before(), None);
         for number in 0..=PER_KIND_MAX {
             incidents.insert(incident(1, IncidentKind::OutputsRewritten, &number.to_string()));
         }
         assert_eq!(incidents.iter().count(), PER_KIND_MAX + 1);
+        assert_eq!(incidents.trimmed_before(), Some(WallTime(2)));
         assert_eq!(incidents.iter().take(2).map(|known| &known.detail).collect::<Vec<_>>(), ["lost", "1"]);
     }
 

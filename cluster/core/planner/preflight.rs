@@ -36,6 +36,7 @@ pub fn preflight(survey: &Survey<'_>, state: &State, kind: &OperationKind) -> Re
         }
         OperationKind::Drain { slot, .. } => moves(EventKind::Switchover, Reason::Drain).drain(slot),
         OperationKind::UnsafeRecover { .. } => refused("unsafe-recover works only on a stopped node".to_owned()),
+        OperationKind::ChangeVersion { .. } => refused("a version changes only when a node restarts".to_owned()),
         OperationKind::Finalize { level } => match upgrade::finalize_obstacle(survey, state, *level) {
             Some(why) => refused(why),
             None => allowed(format!("every node supports format level {level}; older versions will no longer start")),

@@ -75,6 +75,8 @@ pub enum Command {
         #[serde(default)]
         format_level: u32,
     },
+    /// Records the version of a node's binary. All nodes must support format level 10.
+    NodeVersion { node: NodeId, version: String, at: WallTime },
     /// Marks a process as shutting down.
     Stopping { node: NodeId, incarnation: u64 },
     /// Starts an operation. `steps` lists the affected partitions with their current epochs.
@@ -168,6 +170,7 @@ impl NewNode {
             leaving: None,
             lost: false,
             format_level: 0,
+            version: String::new(),
             replaces,
         }
     }

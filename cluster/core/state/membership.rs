@@ -116,13 +116,8 @@ impl State {
         }
         let detail =
             format!("{} ids are never used again; epochs continue above those in the changelogs", others.len());
-        self.operations.record(
-            OperationKind::UnsafeRecover { lost, cluster_id_before: before },
-            by,
-            reason,
-            detail,
-            at,
-        );
+        let kind = OperationKind::UnsafeRecover { lost, cluster_id_before: before };
+        self.record_operation(kind, by, reason, Some(detail), at);
         self
     }
 }

@@ -7,7 +7,10 @@ use hotspare_types::{PREVIOUS_FORMAT_LEVEL, WallTime};
 
 use super::{Command, Stage, State};
 use crate::history::{EventKind, EventResult};
-use crate::operation::{OperationKind, OperationRequest};
+use crate::operation::{Operation, OperationKind, OperationRequest};
+
+/// The operator's name in a migration.
+const MIGRATED_BY: &str = "hotspare";
 
 impl State {
     /// Raises a cluster of an older release to the previous release's level. It must precede all promotions.
@@ -19,7 +22,7 @@ impl State {
         }
         let request = OperationRequest {
             kind: OperationKind::Finalize { level: PREVIOUS_FORMAT_LEVEL },
-            by: "hotspare".to_owned(),
+            by: MIGRATED_BY.to_owned(),
             reason: "the data is from an older release".to_owned(),
             request_id: None,
             dry_run: false,
@@ -46,6 +49,25 @@ impl State {
     /// Whether the history records when the cluster was protected again.
     pub(super) fn records_protection(&self) -> bool {
         self.has_format_level(8)
+    }
+
+    /// Whether each group of operations has a limit of its own.
+    pub(super) fn groups_operations(&self) -> bool {
+        self.has_format_level(10)
+    }
+
+    /// Whether the state records the version of each node.
+    pub(crate) fn records_versions(&self) -> bool {
+        self.has_format_level(10)
+    }
+
+    /// The version that the cluster ran before it recorded versions. Only one release has format level 9, but a migration also
+    /// brings the data of older releases to that level.
+    pub(super) fn unrecorded_version(&self) -> Option<&'static str> {
+        let is_migration = |operation: &Operation| {
+            matches!(operation.kind, OperationKind::Finalize { .. }) && operation.by == MIGRATED_BY
+        };
+        if self.records_versions() || self.operations.iter().any(is_migration) { None } else { Some("0.6.0") }
     }
 
     /// Derives `Partition::had_state` from the history, if the snapshot's writer knew no format level above 4.

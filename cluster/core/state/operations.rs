@@ -5,21 +5,17 @@ use std::collections::{BTreeMap, VecDeque};
 use hotspare_types::{Epoch, InputPartition, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
+use super::retention::{self, CompleteGroups, Group};
 use super::{Effect, OrderCommand, Partition, State};
 use crate::compat;
 use crate::drill::Verdict;
-use crate::history::{EventResult, HistoryEvent};
+use crate::history::{CompleteSince, EventResult, HistoryEvent};
 use crate::operation::{
     Drain, Operation, OperationKind, OperationRequest, OperationState, Pause, Step, StepState, Task,
 };
 
-/// The number of operations to retain. The oldest finished operations are dropped first.
-const KEPT_MAX: usize = 1_000;
 /// The maximum number of concurrent operations.
 pub(crate) const RUNNING_MAX: usize = 100;
-
-/// A grown topic can cause many releases, which must not displace what operators have done.
-const RELEASES_KEPT_MAX: usize = 10;
 
 /// The running and recently finished operations.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -31,6 +27,9 @@ pub struct Operations {
     /// The nodes that the running drill is failing on purpose.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     drill_targets: Vec<Slot>,
+    /// Empty before format level 10.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    complete_since: CompleteGroups,
 }
 
 impl Operations {
@@ -61,23 +60,6 @@ impl Operations {
         self.kept.iter_mut().find(|operation| operation.id == id)
     }
 
-    fn push(&mut self, operation: Operation) {
-        let is_release =
-            |kept: &Operation| !kept.is_running() && matches!(kept.kind, OperationKind::ReleaseDevices { .. });
-        if self.kept.iter().filter(|kept| is_release(kept)).count() >= RELEASES_KEPT_MAX
-            && let Some(oldest) = self.kept.iter().position(is_release)
-        {
-            self.kept.remove(oldest);
-        }
-        self.kept.push_back(operation);
-        while self.kept.len() > KEPT_MAX {
-            match self.kept.iter().position(|operation| !operation.is_running()) {
-                Some(index) => drop(self.kept.remove(index)),
-                None => break,
-            }
-        }
-    }
-
     /// The steps of all running operations that move actives.
     fn steps_mut(&mut self) -> impl Iterator<Item = (OperationId, &mut Step)> {
         let running =
@@ -99,25 +81,6 @@ impl Operations {
             }
         }
         tasks
-    }
-
-    /// Records an operation that was completed offline.
-    pub(super) fn record(&mut self, kind: OperationKind, by: String, reason: String, detail: String, at: WallTime) {
-        self.newest += 1;
-        self.push(Operation {
-            id: OperationId(self.newest),
-            kind,
-            by,
-            reason,
-            request_id: None,
-            at,
-            ended_at: Some(at),
-            state: OperationState::Done,
-            detail: Some(detail),
-            until: None,
-            changes: Vec::new(),
-            steps: Vec::new(),
-        });
     }
 
     /// Ends the operations whose steps have all ended.
@@ -144,6 +107,61 @@ impl Operations {
 }
 
 impl State {
+    /// Since when the lists of the history have all their entries.
+    pub fn complete_since(&self) -> CompleteSince {
+        let complete = self.complete_groups();
+        let of = |groups: &[Group]| groups.iter().filter_map(|group| complete.get(group)).copied().max();
+        CompleteSince {
+            outages: self.history.outages_complete_since(),
+            incidents: self.history.incidents.trimmed_before(),
+            drills: of(&[Group::Drills]),
+            devices: of(&[Group::Devices, Group::Releases]),
+            operations: of(&[Group::Maintenance, Group::Versions, Group::Configuration]),
+        }
+    }
+
+    fn complete_groups(&self) -> CompleteGroups {
+        if self.groups_operations() {
+            self.operations.complete_since.clone()
+        } else {
+            retention::infer_complete(&self.operations.kept)
+        }
+    }
+
+    fn push_operation(&mut self, operation: Operation) {
+        if self.groups_operations() {
+            retention::push(&mut self.operations.kept, &mut self.operations.complete_since, operation);
+        } else {
+            retention::push_ungrouped(&mut self.operations.kept, operation);
+        }
+    }
+
+    /// Records an operation that has taken place without a request.
+    pub(super) fn record_operation(
+        &mut self,
+        kind: OperationKind,
+        by: String,
+        reason: String,
+        detail: Option<String>,
+        at: WallTime,
+    ) {
+        self.operations.newest += 1;
+        self.push_operation(Operation {
+            id: OperationId(self.operations.newest),
+            kind,
+            by,
+            reason,
+            request_id: None,
+            at,
+            ended_at: Some(at),
+            state: OperationState::Done,
+            detail,
+            until: None,
+            changes: Vec::new(),
+            steps: Vec::new(),
+        });
+    }
+
     /// Starts an operation. A repeated request id returns the existing operation.
     pub(super) fn begin(
         &mut self,
@@ -213,7 +231,7 @@ impl State {
             steps: steps.iter().map(step).collect(),
             kind: kind.clone(),
         };
-        self.operations.push(operation);
+        self.push_operation(operation);
         match kind {
             OperationKind::Switchover { .. }
             | OperationKind::Failover { .. }
@@ -236,8 +254,8 @@ impl State {
             OperationKind::Finalize { level } => self.finalize(id, level, at),
             OperationKind::Drill { .. } => self.renew_drill(id, at),
             OperationKind::TargetDrill { .. } | OperationKind::FinishDrill { .. } => {}
-            // A recovery writes this operation directly into the state, so it never appears in the log.
-            OperationKind::UnsafeRecover { .. } => {
+            // These operations are written directly into the state, so they never appear in the log.
+            OperationKind::UnsafeRecover { .. } | OperationKind::ChangeVersion { .. } => {
                 self.end(id, OperationState::Failed, Some("only offline".to_owned()), at)
             }
         }
@@ -314,7 +332,11 @@ impl State {
     fn finalize(&mut self, id: OperationId, level: u32, at: WallTime) {
         let before = compat::level(self.format_level);
         if level > before {
+            let complete = self.complete_groups();
             self.format_level = level;
+            if self.groups_operations() {
+                self.operations.complete_since = complete;
+            }
             self.end(id, OperationState::Done, Some(format!("format level {before} → {level}")), at);
         } else {
             self.end(id, OperationState::Failed, Some(format!("the cluster has format level {before} already")), at);

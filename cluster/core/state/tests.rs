@@ -145,6 +145,7 @@ fn counters_live_on_when_events_are_trimmed() {
         state.apply(100, outcome(epoch, PromotionResult::Ok), 10);
     }
     assert_eq!(state.history.events.len(), 10);
+    assert_eq!(state.complete_since().outages, Some(state.history.events[0].at.after(1)));
     assert_eq!(state.history.events.back().map(|e| e.seq), Some(50));
     assert_eq!(counted(&state, "failover/process_dead/success"), 50);
     let totals = &state.history.totals;

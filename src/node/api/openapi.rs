@@ -13,8 +13,8 @@ use crate::operations::{
 };
 use crate::request::inline_schema;
 use crate::responses::{
-    AlarmsDoc, CanStopDoc, ErrorDoc, HistoryDoc, HistoryEntry, NodeList, OperationList, PartitionList, RecordsDoc,
-    WindowsDoc,
+    AlarmsDoc, CanStopDoc, ErrorDoc, HistoryDoc, HistoryEntry, NodeList, OperationEntry, OperationList, PartitionList,
+    RecordsDoc, WindowsDoc,
 };
 
 /// The name, JSON type and description of a query parameter.
@@ -29,9 +29,14 @@ const PROBE: &[Parameter] = &[
 pub const WAIT: &[Parameter] = &[("wait", "string", "Wait up to this long for the next change, such as `10s`.")];
 pub const HISTORY: &[Parameter] = &[
     PARTITION,
-    ("kind", "string", "`outage`, `initial`, `failover`, `switchover`, `incident`, `standstill` or `operation`."),
-    ("limit", "integer", "Page size from 1 to 1000. Default: 100."),
-    ("before", "integer", "Only events with a lower `seq`."),
+    (
+        "kind",
+        "string",
+        "`outage`, `initial`, `failover`, `switchover`, `incident`, `standstill`, `operation` or `drill`.",
+    ),
+    ("limit", "integer", "The entries of each list on a page, from 1 to 1000. Default: 100."),
+    ("before", "integer", "Only events with a lower `seq`, and no other lists."),
+    ("cursor", "string", "The `next` value of the previous page."),
 ];
 pub const WINDOWS: &[Parameter] = &[
     ("device", "string", "Only this device."),
@@ -108,7 +113,12 @@ fn get_routes(schemas: &mut SchemaGenerator) -> Vec<(&'static str, &'static [Par
         ("/v1/nodes", &[], content::<NodeList>(schemas), "All nodes."),
         ("/v1/partitions", &[], content::<PartitionList>(schemas), "All partitions."),
         ("/v1/partitions/{partition}", &[], content::<PartitionDoc>(schemas), "One partition."),
-        ("/v1/history", HISTORY, content::<HistoryDoc<HistoryEntry>>(schemas), "Outages, promotions and incidents."),
+        (
+            "/v1/history",
+            HISTORY,
+            content::<HistoryDoc<HistoryEntry, OperationEntry>>(schemas),
+            "Outages, promotions, incidents and operations.",
+        ),
         ("/v1/events", EVENTS, media("text/event-stream"), "Changes as server-sent events. Honors Last-Event-ID."),
         ("/v1/windows", WINDOWS, content::<WindowsDoc>(schemas), "The open windows of the cluster."),
         ("/v1/alarms", ALARMS, content::<AlarmsDoc>(schemas), "The open alarms of the cluster."),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster_core::history::{HistoryEvent, Incident, Outage, Standstill};
+use hotspare_cluster_core::history::{CompleteSince, HistoryEvent, Incident, Outage, Standstill};
 use hotspare_cluster_core::operation::{Operation, PartitionPreflight};
 use hotspare_types::sensors::device_table::TableChange;
 use hotspare_types::{Epoch, Offset, PartitionId, Role, Slot};
@@ -57,7 +57,7 @@ pub struct CanStopDoc {
 
 /// A page of the history, newest first.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub struct HistoryDoc<E = HistoryEvent> {
+pub struct HistoryDoc<E = HistoryEvent, O = Operation> {
     /// Whether the responding node knows of a Raft quorum. Without one, the history may be out of date.
     #[serde(default)]
     pub has_quorum: Option<bool>,
@@ -65,21 +65,40 @@ pub struct HistoryDoc<E = HistoryEvent> {
     #[serde(default)]
     pub ongoing_outage: Option<OngoingOutage>,
     pub events: Vec<E>,
-    /// The incidents of the history; empty on all pages but the first.
     #[serde(default)]
     pub incidents: Vec<Incident>,
-    /// The periods in which partitions stood still; empty on all pages but the first.
+    /// The periods in which partitions stood still.
     #[serde(default)]
     pub standstills: Vec<Standstill>,
-    /// The downtime that the events and standstills add up to, one entry for each fault; empty on all pages but the first.
+    /// The downtime that the events and standstills add up to, one entry for each fault.
     #[serde(default)]
     pub outages: Vec<Outage>,
-    /// The changes of settings, partitions and the format level; empty on all pages but the first.
-    #[serde(default)]
-    pub operations: Vec<Operation>,
-    /// The changes of the device table, which count as operations; empty on all pages but the first.
+    /// What operators and the cluster have changed, and the drills.
+    #[serde(default = "Vec::<O>::new")]
+    pub operations: Vec<O>,
+    /// The changes of the device table, which count as operations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub device_changes: Vec<TableChange>,
+    #[serde(default)]
+    pub complete_since: CompleteSince,
+    /// The `cursor` of the next page, which continues all lists. Null on the last page.
+    #[serde(default)]
+    pub next: Option<String>,
+}
+
+/// An operation in the history.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct OperationEntry {
+    #[serde(flatten)]
+    operation: Operation,
+    /// One line that says what was requested, and for what.
+    summary: String,
+}
+
+impl From<Operation> for OperationEntry {
+    fn from(operation: Operation) -> Self {
+        Self { summary: operation.summary(), operation }
+    }
 }
 
 /// A failover, a switchover or the first promotion of a partition.

@@ -42,7 +42,7 @@ pub(crate) use auth::Auth;
 use futures_util::future::BoxFuture;
 use hotspare_cluster_agent::{Cluster, IncomingQuery, JoinError, PeerQuery, PeerQueryResult};
 use hotspare_cluster_core::drill::Fault;
-use hotspare_cluster_core::history::{HistoryEvent, Incident, Standstill};
+use hotspare_cluster_core::history::{CompleteSince, HistoryEvent, Incident, Standstill};
 use hotspare_cluster_core::operation::{Operation, OperationError, OperationRequest, OperationResponse, TokenHash};
 use hotspare_cluster_core::view::View;
 use hotspare_config::Config;
@@ -93,6 +93,7 @@ pub trait Source: Send + Sync + 'static {
     /// The incidents of the history, newest last.
     fn incidents(&self) -> Vec<Incident>;
     fn standstills(&self) -> Vec<Standstill>;
+    fn complete_since(&self) -> CompleteSince;
     fn replicas(&self) -> BTreeMap<PartitionId, ReplicaStatus>;
     fn health(&self) -> &Health;
     fn meters(&self) -> &Meters;
@@ -152,6 +153,10 @@ impl Source for App {
 
     fn standstills(&self) -> Vec<Standstill> {
         self.cluster.standstills()
+    }
+
+    fn complete_since(&self) -> CompleteSince {
+        self.cluster.complete_since()
     }
 
     fn incidents(&self) -> Vec<Incident> {

@@ -11,13 +11,15 @@ use hotspare_api::client::{Client, ClientArgs, Reply};
 use hotspare_api::document::OngoingOutage;
 use hotspare_api::responses::HistoryDoc;
 use hotspare_api::{Exit, time};
-use hotspare_cluster_core::history::{CandidateReason, HistoryEvent, Incident, Outage, OutageKind, Phases};
+use hotspare_cluster_core::history::{
+    CandidateReason, CompleteSince, HistoryEvent, Incident, Outage, OutageKind, Phases,
+};
 use hotspare_cluster_core::operation::Operation;
 use hotspare_types::printable;
 use hotspare_types::sensors::device_table::TableChange;
 use hotspare_types::units::age;
 use hotspare_types::{PartitionId, WallTime};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::failure::{CommandResult, Failure};
 use crate::table::{json_name, list, print_reply, quorum_warning};
@@ -40,7 +42,7 @@ pub(crate) enum Kind {
     Incident,
     /// Periods in which partitions processed nothing, such as Kafka outages.
     Standstill,
-    /// Changes of settings, the device table, partitions and the format level.
+    /// Every change with who and why, such as drains, pauses, settings, devices, upgrades and drills.
     Operation,
 }
 
@@ -63,10 +65,10 @@ pub(crate) struct HistoryArgs {
     /// With --out: the availability to meet, in percent.
     #[arg(long, value_name = "PERCENT", default_value = "99.9", value_parser = parse_objective, requires = "report")]
     pub objective: f64,
-    /// Number of events to show, newest first [default: 20, or 1000 with --since].
+    /// Number of entries of each kind to show, newest first [default: 20, or all with --since].
     #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub limit: Option<u32>,
-    /// Write a report of the period to this HTML file: availability, outages and drills.
+    /// Write a report of the period to this HTML file: verdicts, outages, drills and changes.
     #[arg(long = "out", value_name = "FILE", conflicts_with_all = ["limit", "verbose"])]
     pub report: Option<PathBuf>,
     /// Also show the evidence, the phases, the candidates that were not chosen, and each changed setting.
@@ -110,15 +112,10 @@ fn describe_partitions(partitions: &[PartitionId]) -> String {
     }
 }
 
-fn operation_lines(Operation { id, kind, by, reason, state, changes, .. }: &Operation, verbose: bool) -> String {
-    let devices = kind.forgotten_devices();
-    let (device, details) = match &devices[..] {
-        [] => (String::new(), &changes[..]),
-        [device] => (format!(" {device}"), &changes[..]),
-        several => (format!(" of {} devices", several.len()), several),
-    };
-    let line = format!("operation   {id}  {}{device}  by {by}  {}  {reason}", kind.name(), json_name(state));
-    with_details(&line, if verbose { details } else { &[] })
+fn operation_lines(operation: &Operation, verbose: bool) -> String {
+    let Operation { id, by, reason, .. } = operation;
+    let line = format!("operation   {id}  {}  by {by}  {}  {reason}", operation.summary(), operation.outcome());
+    with_details(&line, &if verbose { operation.details() } else { Vec::new() })
 }
 
 fn device_lines(change: &TableChange, verbose: bool) -> String {
@@ -171,50 +168,88 @@ pub(crate) fn run(args: &HistoryArgs, out: &mut dyn Write) -> CommandResult {
         let kind = args.kind.and_then(|kind| kind.to_possible_value());
         let kind = kind.as_ref().map(clap::builder::PossibleValue::get_name);
         let request = report::Request { file, since, until, partition, kind, objective };
-        return report::write(&Client::new(&args.client), get_all(args)?.document()?, &request, out);
+        let whole = get_all(&HistoryArgs { kind: None, partition: None, ..args.clone() })?;
+        return report::write(&Client::new(&args.client), whole.document()?, &request, out);
     }
-    let limit = args.limit.unwrap_or(if args.since.is_some() { EVENTS_PER_PAGE } else { EVENTS_DEFAULT });
-    let reply = get(args, limit)?;
+    let (reply, is_cut) = get(args)?;
     print_reply(&reply, args.client.format, out, |page: &HistoryDoc| {
-        quorum_warning(page.has_quorum) + &render_page(page, args.verbose)
+        let missing = if is_cut {
+            "older entries are not shown; raise -n, or choose a period with --since\n".to_owned()
+        } else {
+            describe_dropped(page.complete_since, args.kind, args.since)
+        };
+        quorum_warning(page.has_quorum) + &render_page(page, args.verbose) + &missing
     })
 }
 
-/// Returns the newest entries of each list within the period.
-fn get(args: &HistoryArgs, limit: u32) -> Result<Reply, Failure> {
-    let reply =
-        if args.until.is_some() { get_all(args)? } else { Client::new(&args.client).get(&path(args, limit))? };
-    if args.since.or(args.until).is_none() {
-        return Ok(reply);
+/// One line for each requested list that is not complete for the period.
+fn describe_dropped(complete: CompleteSince, kind: Option<Kind>, since: Option<WallTime>) -> String {
+    let requested = kind.map(|kind| if matches!(kind, Kind::Incident | Kind::Operation) { kind } else { Kind::Outage });
+    let mut text = String::new();
+    for (kind, name, complete_since) in [
+        (Kind::Outage, "outages and events", complete.outages),
+        (Kind::Incident, "incidents", complete.incidents),
+        (Kind::Operation, "drills", complete.drills),
+        (Kind::Operation, "changes of devices", complete.devices),
+        (Kind::Operation, "other operations", complete.operations),
+    ] {
+        if let Some(time) = complete_since
+            && since.is_none_or(|since| since < time)
+            && requested.is_none_or(|requested| requested == kind)
+        {
+            writeln!(text, "{name} before {time} may be missing: the history keeps only the newest").ok();
+        }
     }
+    text
+}
+
+/// Returns the newest entries of each list within the period, and whether the period has more.
+fn get(args: &HistoryArgs) -> Result<(Reply, bool), Failure> {
+    if args.since.or(args.until).is_none() {
+        let reply = Client::new(&args.client).get(&path(args, args.limit.unwrap_or(EVENTS_DEFAULT)))?;
+        let is_cut = reply.document::<HistoryDoc>()?.next.is_some();
+        return Ok((reply, is_cut));
+    }
+    let limit = args.limit.unwrap_or(if args.since.is_some() { u32::MAX } else { EVENTS_DEFAULT }) as usize;
     let period = args.since.unwrap_or_default()..args.until.unwrap_or(WallTime(i64::MAX));
     let start_of = |entry: &Value| entry["at"].as_str()?.parse::<WallTime>().ok();
-    let mut page: serde_json::Map<String, Value> = reply.document()?;
+    let reply = get_all(args)?;
+    let mut page: Map<String, Value> = reply.document()?;
+    let mut is_cut = false;
     for part in page.values_mut() {
         if let Some(list) = part.as_array_mut() {
             list.retain(|entry| start_of(entry).is_none_or(|at| period.contains(&at)));
-            list.truncate(limit as usize);
+            is_cut |= list.len() > limit;
+            list.truncate(limit);
         } else if start_of(part) >= Some(period.end) {
             *part = Value::Null;
         }
     }
-    Ok(Reply { body: Value::Object(page).to_string(), ..reply })
+    Ok((Reply { body: Value::Object(page).to_string(), ..reply }, is_cut))
 }
 
-/// Returns the first page, with the events of all pages.
+/// Returns all pages as one.
 fn get_all(args: &HistoryArgs) -> Result<Reply, Failure> {
     let client = Client::new(&args.client);
     let path = path(args, EVENTS_PER_PAGE);
     let reply = client.get(&path)?;
-    let mut all: HistoryDoc<Value> = reply.document()?;
-    while let Some(last) = all.events.last() {
-        let older: HistoryDoc<Value> = client.get(&format!("{path}&before={}", last["seq"]))?.document()?;
-        if older.events.is_empty() {
-            break;
-        }
-        all.events.extend(older.events);
+    let mut all: Map<String, Value> = reply.document()?;
+    while let Some(cursor) = all.get("next").and_then(Value::as_str) {
+        let older = client.get(&format!("{path}&cursor={cursor}"))?.document()?;
+        append_page(&mut all, older);
     }
-    Ok(Reply { body: serde_json::json!(all).to_string(), ..reply })
+    Ok(Reply { body: Value::Object(all).to_string(), ..reply })
+}
+
+/// Extends the lists. The other fields take the later response's values.
+fn append_page(all: &mut Map<String, Value>, older: Map<String, Value>) {
+    all.remove("next");
+    for (name, part) in older {
+        match (all.entry(name).or_insert(Value::Null), part) {
+            (Value::Array(list), Value::Array(more)) => list.extend(more),
+            (field, part) => *field = part,
+        }
+    }
 }
 
 fn path(args: &HistoryArgs, limit: u32) -> String {
@@ -364,6 +399,8 @@ mod tests {
             outages: Outage::all([&event()], []),
             operations: Vec::new(),
             device_changes: Vec::new(),
+            complete_since: CompleteSince::default(),
+            next: None,
         };
         let text = render_page(&history, false);
         assert_eq!(text.lines().map(|line| line[..5].trim()).collect::<Vec<_>>(), ["119", "-", "118", "-"]);
@@ -376,6 +413,28 @@ mod tests {
             text.lines().next().unwrap().ends_with("nothing is processed on partition 1, for 12s so far"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn a_list_that_was_trimmed_within_the_period_is_named() {
+        let complete = CompleteSince { drills: Some(WallTime(5_000)), ..CompleteSince::default() };
+        let note = "drills before 1970-01-01T00:00:05.000Z may be missing: the history keeps only the newest\n";
+        for (kind, since, expected) in [
+            (None, None, note),
+            (Some(Kind::Operation), Some(4_999), note),
+            (None, Some(5_000), ""),
+            (Some(Kind::Failover), None, ""),
+        ] {
+            assert_eq!(describe_dropped(complete, kind, since.map(WallTime)), expected, "{kind:?} {since:?}");
+        }
+    }
+
+    #[test]
+    fn a_later_page_extends_each_list() {
+        let page = |text| serde_json::from_str::<Map<String, Value>>(text).unwrap();
+        let mut all = page(r#"{"events": [3], "operations": [9, 8], "device_changes": [1], "next": "a"}"#);
+        append_page(&mut all, page(r#"{"events": [], "operations": [7], "next": null}"#));
+        assert_eq!(all, page(r#"{"events": [3], "operations": [9, 8, 7], "device_changes": [1], "next": null}"#));
     }
 
     #[test]

@@ -74,8 +74,8 @@ fn the_old_partition_releases_a_moved_device_and_an_operator_a_scrapped_one() {
     assert_eq!(wait_for_reason(&mut cluster, "forgotten")["device"], "dead");
     assert!(tokens.run(&cluster, "root", &["forget-device", "daed", "--wait", "90s"]).2.contains("no partition knows"));
     let history = tokens.ok(&cluster, 0, &["history", "--kind", "operation"]);
-    assert!(history.contains("release-devices") && history.contains("forget-device daed"), "{history}");
-    assert!(history.contains("forget-device of 3 devices"), "{history}");
+    assert!(history.contains("release the devices") && history.contains(r#"forget device "daed""#), "{history}");
+    assert!(history.contains(r#"forget devices "dead", "gone", "lost""#), "{history}");
     cluster.wait_clean();
     let events = events(&cluster);
     assert!(

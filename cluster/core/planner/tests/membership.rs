@@ -141,6 +141,46 @@ fn the_format_level_is_raised_only_when_every_node_lives_and_knows_it() {
     assert!(again.contains("level 3 already"), "{again}");
 }
 
+/// Restarts all nodes with another version.
+fn upgrade(world: &mut World, version: &str) {
+    world.nodes.values_mut().for_each(|sim| sim.version = version.into());
+    world.settle();
+}
+
+#[test]
+fn versions_are_recorded_from_level_10_on_and_an_upgrade_names_both() {
+    let mut world = World::settled(2, 1, 1);
+    world.state.format_level = 9;
+    let at_level_9 = world.state.clone();
+    upgrade(&mut world, "0.7.0");
+    assert_eq!(world.state, at_level_9);
+    assert_eq!(world.state.describe_upgrade("0.7.0"), "version 0.6.0 → 0.7.0");
+    begin(&mut world, OperationKind::Finalize { level: 10 }).unwrap();
+    world.settle();
+    assert_eq!(world.state.describe_upgrade("0.7.0"), "version 0.7.0");
+    upgrade(&mut world, "0.8.0");
+    upgrade(&mut world, "0.8.1");
+    assert_eq!(
+        Vec::from_iter(world.state.operations.iter().map(crate::operation::Operation::summary)),
+        [
+            "finalize the upgrade: format level 9 → 10",
+            "change n1 from version 0.7.0 to 0.8.0",
+            "change n2 from version 0.7.0 to 0.8.0",
+            "change n1 from version 0.8.0 to 0.8.1",
+            "change n2 from version 0.8.0 to 0.8.1",
+        ]
+    );
+    assert_eq!(world.state.describe_upgrade("0.8.1"), "version 0.7.0 → 0.8.1");
+}
+
+#[test]
+fn an_upgrade_of_migrated_data_claims_no_earlier_version() {
+    let mut world = World::settled(2, 1, 1);
+    world.state.format_level = 7;
+    upgrade(&mut world, "0.7.0");
+    assert_eq!((world.state.format_level, world.state.describe_upgrade("0.7.0").as_str()), (9, "version 0.7.0"));
+}
+
 #[test]
 fn learners_become_voters_until_there_are_as_many_as_wanted_and_their_number_stays_odd() {
     let mut world = World::settled(5, 0, 1);

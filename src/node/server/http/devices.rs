@@ -93,8 +93,8 @@ async fn compute<T: Send + 'static>(
     Ok(result)
 }
 
-/// For the history, newest first.
-pub(super) async fn changes(shared: &Shared, view: &View, limit: usize) -> Vec<TableChange> {
+/// For the history, oldest first.
+pub(super) async fn changes(shared: &Shared, view: &View) -> Vec<TableChange> {
     let Some(table) = shared.source.device_table() else { return Vec::new() };
     if newest_copy(view).is_none() {
         return Vec::new();
@@ -103,7 +103,7 @@ pub(super) async fn changes(shared: &Shared, view: &View, limit: usize) -> Vec<T
         // An older list is better than none.
         newest(table, view).await.ok();
     }
-    table.service.catalog().unwrap_or_default().seals.iter().rev().take(limit).map(|seal| seal.change.clone()).collect()
+    table.service.catalog().unwrap_or_default().seals.iter().map(|seal| seal.change.clone()).collect()
 }
 
 pub(super) async fn export(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, HttpError> {

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 pub(crate) use hotspare_api::fixture::*;
 use hotspare_cluster_agent::{IncomingQuery, JoinError, PeerQuery, PeerQueryResult};
 use hotspare_cluster_core::drill::Fault;
-use hotspare_cluster_core::history::{HistoryEvent, Incident, Standstill};
+use hotspare_cluster_core::history::{CompleteSince, HistoryEvent, Incident, Standstill};
 use hotspare_cluster_core::operation::{
     Operation, OperationError, OperationKind, OperationRequest, OperationResponse, PartitionSelector, Preflight,
     TokenHash,
@@ -202,6 +202,10 @@ impl Source for Fake {
 
     fn standstills(&self) -> Vec<Standstill> {
         Vec::new()
+    }
+
+    fn complete_since(&self) -> CompleteSince {
+        CompleteSince { drills: Some(NOW), ..CompleteSince::default() }
     }
 
     fn incidents(&self) -> Vec<Incident> {

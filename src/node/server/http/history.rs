@@ -1,4 +1,6 @@
-//! `/v1/history`: outages, failovers, switchovers, incidents, standstills and changes of settings.
+//! `/v1/history`: outages, failovers, switchovers, incidents, standstills and operations.
+
+mod cursor;
 
 use std::sync::Arc;
 
@@ -6,13 +8,14 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
 use hotspare_api::openapi;
-use hotspare_api::responses::{HistoryDoc, HistoryEntry};
+use hotspare_api::responses::{HistoryDoc, HistoryEntry, OperationEntry};
 use hotspare_api::status::ongoing_outage;
 use hotspare_cluster_core::history::{EventKind, Outage};
 use hotspare_cluster_core::operation::OperationKind;
 use hotspare_cluster_core::quorum::has_quorum;
 use hotspare_types::{PartitionId, WallTime};
 
+use self::cursor::Cursor;
 use super::Shared;
 use super::error::HttpError;
 use super::query::Parameters;
@@ -23,10 +26,12 @@ const EVENTS_MAX: usize = 1000;
 pub(super) async fn history(
     State(shared): State<Arc<Shared>>,
     uri: Uri,
-) -> Result<Json<HistoryDoc<HistoryEntry>>, HttpError> {
+) -> Result<Json<HistoryDoc<HistoryEntry, OperationEntry>>, HttpError> {
     let parameters = Parameters::of(&uri)?.only(openapi::HISTORY)?;
     let partition = parameters.parse("partition", "its number, from 0")?.map(PartitionId);
-    let before: Option<u64> = parameters.parse("before", "the number of an event")?;
+    let before = parameters.parse("before", "the number of an event")?.map(Cursor::events_before);
+    let cursor = parameters.parse("cursor", "the value of \"next\" on the previous page")?;
+    let mut cursor: Cursor = cursor.or(before).unwrap_or_default();
     let limit = parameters.parse("limit", "a number from 1 to 1000")?.unwrap_or(EVENTS_DEFAULT);
     if !(1..=EVENTS_MAX).contains(&limit) {
         return Err(HttpError::bad_request(format!(
@@ -34,13 +39,14 @@ pub(super) async fn history(
         )));
     }
     let name = parameters.text("kind");
-    let without_events = matches!(name, Some("incident" | "standstill" | "outage" | "operation"));
+    let without_events = matches!(name, Some("incident" | "standstill" | "outage" | "operation" | "drill"));
     let kind = match name {
         Some(name) if !without_events => Some(parse_kind(name)?),
         _ => None,
     };
-    // Only events have a sequence number to page by, so the other lists are on the first page.
-    let includes = |list| before.is_none() && name.is_none_or(|name| name == list);
+    let includes = |list| name.is_none_or(|name| name == list);
+    let view = shared.source.view();
+
     let mut events = shared.source.history();
     let mut standstills = shared.source.standstills();
     let mut outages = Outage::all(&events, &standstills);
@@ -48,52 +54,47 @@ pub(super) async fn history(
         (includes("outage") || includes(outage.kind.name()))
             && partition.is_none_or(|partition| outage.partitions.contains(&partition))
     });
-    let outages = outages.into_iter().rev().take(limit).collect();
-    let mut operations = if includes("operation") { shared.source.operations() } else { Vec::new() };
-    operations.retain(|operation| is_in_history(&operation.kind));
-    let operations = operations.into_iter().rev().take(limit).collect();
     standstills.retain(|standstill| {
         includes("standstill") && partition.is_none_or(|partition| standstill.partitions.contains(&partition))
     });
-    let standstills = standstills.into_iter().rev().take(limit).collect();
-    let mut incidents = if includes("incident") { shared.source.incidents() } else { Vec::new() };
-    incidents.retain(|incident| partition.is_none_or(|partition| incident.partition == partition));
-    let incidents = incidents.into_iter().rev().take(limit).collect();
     events.retain(|event| {
         !without_events
             && partition.is_none_or(|partition| event.partition == partition)
             && kind.is_none_or(|kind| event.kind == kind)
-            && before.is_none_or(|before| event.seq < before)
     });
-    let newest = events.into_iter().rev().take(limit);
-    let view = shared.source.view();
+    let mut incidents = if includes("incident") { shared.source.incidents() } else { Vec::new() };
+    incidents.retain(|incident| partition.is_none_or(|partition| incident.partition == partition));
+    let only_drills = name == Some("drill");
+    let mut operations = if includes("operation") || only_drills { shared.source.operations() } else { Vec::new() };
+    operations.retain(|operation| !only_drills || matches!(operation.kind, OperationKind::Drill { .. }));
+    operations.retain(|operation| partition.is_none_or(|partition| operation.affects(partition)));
+    let device_changes = if includes("operation") { super::devices::changes(&shared, &view).await } else { Vec::new() };
+
+    // It is read after the lists, so that it covers what was dropped meanwhile.
+    let mut complete_since = shared.source.complete_since();
+    if let Some(oldest) = device_changes.first().filter(|oldest| oldest.version > 1) {
+        complete_since.devices = complete_since.devices.into_iter().chain([oldest.at]).max();
+    }
+    let events = cursor.events.take_by_number(events, limit, |event| event.seq);
+    let incidents = cursor.incidents.take_by_time(incidents, limit, |incident| incident.at);
+    let standstills = cursor.standstills.take_by_time(standstills, limit, |standstill| standstill.at);
+    let outages = cursor.outages.take_by_time(outages, limit, |outage| outage.at);
+    let operations = cursor.operations.take_by_number(operations, limit, |operation| operation.id.0);
+    let device_changes = cursor.device_changes.take_by_number(device_changes, limit, |change| change.version);
     let ongoing = ongoing_outage(&view, WallTime(jiff::Timestamp::now().as_millisecond()));
     Ok(Json(HistoryDoc {
         has_quorum: Some(has_quorum(&view)),
         ongoing_outage: ongoing
             .filter(|ongoing| partition.is_none_or(|partition| ongoing.partitions.contains(&partition))),
-        events: newest.map(HistoryEntry::from).collect(),
+        events: events.into_iter().map(HistoryEntry::from).collect(),
         incidents,
         standstills,
         outages,
-        operations,
-        device_changes: if includes("operation") {
-            super::devices::changes(&shared, &view, limit).await
-        } else {
-            Vec::new()
-        },
+        operations: operations.into_iter().map(OperationEntry::from).collect(),
+        device_changes,
+        complete_since,
+        next: cursor.encode(),
     }))
-}
-
-fn is_in_history(kind: &OperationKind) -> bool {
-    matches!(
-        kind,
-        OperationKind::Configure { .. }
-            | OperationKind::AdoptPartitions { .. }
-            | OperationKind::Finalize { .. }
-            | OperationKind::ForgetDevice { .. }
-            | OperationKind::ReleaseDevices { .. }
-    )
 }
 
 fn parse_kind(name: &str) -> Result<EventKind, HttpError> {
@@ -102,7 +103,7 @@ fn parse_kind(name: &str) -> Result<EventKind, HttpError> {
         "failover" => Ok(EventKind::Failover),
         "switchover" => Ok(EventKind::Switchover),
         _ => Err(HttpError::bad_request(format!(
-            "parameter \"kind\" is \"{name}\"; write outage, initial, failover, switchover, incident, standstill or operation"
+            "parameter \"kind\" is \"{name}\"; write outage, initial, failover, switchover, incident, standstill, operation or drill"
         ))),
     }
 }

@@ -15,6 +15,7 @@ use super::{HttpTls, ServerOptions, bind, fixture, run_source};
 mod access;
 mod errors;
 mod events;
+mod history;
 mod https;
 mod operations;
 mod page;
@@ -135,7 +136,7 @@ const JSON: &str = "application/json";
 const PROBLEM: &str = "application/problem+json";
 
 /// Method, path, expected status and expected content type.
-const RESPONSES: [(&str, &str, u16, &str); 30] = [
+const RESPONSES: [(&str, &str, u16, &str); 31] = [
     ("GET", "/livez", 200, TEXT),
     ("GET", "/startupz", 200, TEXT),
     ("GET", "/readyz", 200, TEXT),
@@ -156,6 +157,7 @@ const RESPONSES: [(&str, &str, u16, &str); 30] = [
     ("GET", "/v1/partitions/-1", 404, PROBLEM),
     ("GET", "/v1/history", 200, JSON),
     ("GET", "/v1/history?kind=nonsense", 400, PROBLEM),
+    ("GET", "/v1/history?cursor=1-2", 400, PROBLEM),
     ("GET", "/v1/history?limit=0", 400, PROBLEM),
     ("GET", "/v1/history?limit=1001", 400, PROBLEM),
     ("GET", "/v1/history?partitoin=1", 400, PROBLEM),
@@ -184,41 +186,6 @@ fn responses_have_the_right_status_and_type_and_are_not_cached() {
         }
     }
     assert!(server.request("POST", "/v1/status").head.contains("allow: get,head"));
-}
-
-#[test]
-fn history_is_newest_first_and_filtered() {
-    let server = Server::start(fixture::options());
-    for (query, expected) in [
-        ("", vec![3, 2, 1]),
-        ("?limit=2", vec![3, 2]),
-        ("?before=3", vec![2, 1]),
-        ("?before=3&limit=1", vec![2]),
-        ("?kind=failover", vec![2]),
-        ("?kind=initial", vec![1]),
-        ("?partition=1", vec![3, 2]),
-        ("?partition=7", vec![]),
-    ] {
-        let json = server.get(&format!("/v1/history{query}")).json();
-        let found: Vec<u64> = json["events"].as_array().unwrap().iter().filter_map(|e| e["seq"].as_u64()).collect();
-        assert_eq!(found, expected, "{query}");
-    }
-}
-
-#[test]
-fn the_first_page_of_the_history_has_the_incidents() {
-    let server = Server::start(fixture::options());
-    server.source.view.lock().recent_incidents = fixture::incidents();
-    for (query, expected) in [
-        ("", [3, fixture::incidents().len()]),
-        ("?kind=incident&limit=2", [0, 2]),
-        ("?kind=failover", [1, 0]),
-        ("?before=3", [2, 0]),
-        ("?partition=0", [1, 0]),
-    ] {
-        let json = server.get(&format!("/v1/history{query}")).json();
-        assert_eq!(["events", "incidents"].map(|list| json[list].as_array().unwrap().len()), expected, "{query}");
-    }
 }
 
 #[test]

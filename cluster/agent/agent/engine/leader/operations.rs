@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use hotspare_cluster_core::operation::{OperationError, OperationRequest, OperationResponse};
+use hotspare_cluster_core::operation::{OperationError, OperationKind, OperationRequest, OperationResponse};
 use hotspare_cluster_core::planner::preflight;
 use hotspare_cluster_core::state::Command;
 use hotspare_types::{Epoch, PartitionId};
@@ -20,11 +20,14 @@ impl Leader {
         &self,
         known: &Snapshot,
         cx: &Context<'_>,
-        request: OperationRequest,
+        mut request: OperationRequest,
         reply: OperationReply,
     ) -> Action {
         match self.decide(known, cx, &request) {
             Decision::Continue(steps) => {
+                if matches!(request.kind, OperationKind::Finalize { .. }) {
+                    request.changes = vec![cx.state.describe_upgrade(&cx.options.version)];
+                }
                 let command = Command::Begin { request: Box::new(request), steps, at: cx.wall };
                 Action::BeginOperation(Box::new(command), reply)
             }
