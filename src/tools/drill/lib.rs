@@ -17,10 +17,11 @@
 //! - [`local`] starts node processes on this machine, for `hotspare local`, the demo and the test harness.
 //! - [`generate`] makes test input from a synthetic fleet or from sample files. `src/tools/verify/feed.rs` sends that input to Kafka.
 //! - [`rehearsal`] judges the plan of an import, to show that a second site could take over.
-//! - [`period`] computes the availability of a cluster from its history. [`html`] has the template of the HTML reports.
+//! - [`period`] judges a period of a cluster's history. [`html`] has the frame, the tables and the charts of the HTML reports.
 
 pub mod demo;
 pub mod drill;
+pub mod durations;
 pub mod generate;
 pub mod html;
 mod junit;

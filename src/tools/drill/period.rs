@@ -1,12 +1,29 @@
-//! The availability of a cluster in a period, from its history. Pure.
+//! What happened to a cluster in a period, from its history. Pure.
+//!
+//! [`verdicts`] judges the period, and [`filter`] selects what a report lists.
+
+pub mod filter;
+pub(crate) mod tenures;
+pub mod verdicts;
+
+#[cfg(test)]
+pub(crate) mod tests;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
-use hotspare_api::document::OngoingOutage;
-use hotspare_cluster_core::drill::Verdict;
-use hotspare_cluster_core::history::{EventKind, HistoryEvent, Outage, OutageKind, STANDSTILLS_MAX, Standstill};
-use hotspare_cluster_core::operation::Operation;
+use hotspare_api::document::{OngoingOutage, SettingsDoc};
+use hotspare_cluster_core::history::{
+    CompleteSince, EventKind, HistoryEvent, Incident, Outage, OutageKind, Reason, STANDSTILLS_MAX, Standstill,
+};
+use hotspare_cluster_core::operation::{Operation, OperationKind};
 use hotspare_types::WallTime;
+use hotspare_types::sensors::device_table::TableChange;
+
+use crate::durations::duration;
+
+/// `--until now` is read from the user's clock, which may be this far ahead of the node's.
+const CLOCK_SKEW_MS: u64 = 5_000;
 
 /// All that a cluster remembers, in any order.
 #[derive(Default)]
@@ -14,14 +31,21 @@ pub struct History {
     pub events: Vec<HistoryEvent>,
     pub standstills: Vec<Standstill>,
     pub ongoing: Option<OngoingOutage>,
-    pub drills: Vec<Operation>,
+    pub incidents: Vec<Incident>,
+    /// With the drills.
+    pub operations: Vec<Operation>,
+    pub device_changes: Vec<TableChange>,
+    pub complete_since: CompleteSince,
     /// Their number today.
     pub partitions: usize,
+    /// Today's settings. The history does not record the objectives.
+    pub settings: SettingsDoc,
     /// Without a quorum, nothing is recorded.
     pub lacks_quorum: bool,
+    pub now: WallTime,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
     Real,
     Planned,
@@ -31,7 +55,7 @@ pub enum Class {
 impl Class {
     pub const ALL: [Self; 3] = [Self::Real, Self::Planned, Self::Drill];
 
-    pub(crate) fn of(outage: &Outage) -> Self {
+    fn of(outage: &Outage) -> Self {
         if outage.drill {
             Self::Drill
         } else if outage.kind == OutageKind::Switchover || outage.cause == "planned_stop" {
@@ -51,6 +75,36 @@ impl Class {
     }
 }
 
+/// An outage, with what a report says about it.
+pub(crate) struct Entry {
+    pub(crate) outage: Outage,
+    pub(crate) class: Class,
+    /// Only failovers have one.
+    pub(crate) objective_ms: Option<f64>,
+    pub(crate) is_ongoing: bool,
+}
+
+impl Entry {
+    pub(crate) fn misses_objective(&self) -> bool {
+        self.objective_ms.is_some_and(|objective_ms| self.outage.duration_ms > objective_ms)
+    }
+
+    /// The start of the outage, if the time is not recorded.
+    fn protected_at(&self) -> WallTime {
+        self.outage.at.after(self.outage.protected_ms.unwrap_or_default() as u64)
+    }
+}
+
+/// For example `failover of node-2, process_dead`.
+pub(crate) fn describe(outage: &Outage) -> String {
+    let node = outage.node.as_ref().map(|node| format!(" of {node}")).unwrap_or_default();
+    format!("{}{node}, {}", outage.kind.name(), outage.cause)
+}
+
+pub(crate) fn is_drill(operation: &Operation) -> bool {
+    matches!(operation.kind, OperationKind::Drill { .. })
+}
+
 #[derive(Debug, Default, PartialEq)]
 pub struct Totals {
     pub count: usize,
@@ -60,33 +114,24 @@ pub struct Totals {
 }
 
 pub struct Period {
-    since: WallTime,
-    until: WallTime,
-    /// Whether the history begins later than was asked for.
-    is_shortened: bool,
-    lacks_quorum: bool,
-    partitions: usize,
+    /// An end that was not given is that of the history.
+    asked: Range<WallTime>,
+    /// The part of `asked` that the history covers. It may be empty.
+    pub covered: Range<WallTime>,
+    /// Also what lies outside the period. Events are sorted by their number, and the other lists by time.
+    pub(crate) history: History,
     /// When each partition got its first active, as far as that is known.
     added_at: Vec<WallTime>,
-    /// Oldest first, like the next two lists.
-    pub(crate) outages: Vec<Outage>,
-    pub events: Vec<HistoryEvent>,
-    pub(crate) drills: Vec<Operation>,
+    /// Those of the whole history, oldest first.
+    entries: Vec<Entry>,
 }
 
-#[must_use]
-pub fn duration(ms: f64) -> String {
-    match ms {
-        ..10_000.0 => format!("{ms:.1} ms"),
-        10_000.0..600_000.0 => format!("{:.1} s", ms / 1000.0),
-        _ => format!("{:.1} min", ms / 60_000.0),
-    }
-}
-
-/// Adds the part of an ongoing outage that is not recorded yet.
+/// Adds the part of an ongoing outage that is not recorded yet. The ongoing outage becomes the last of the list.
 fn add_ongoing(outages: &mut Vec<Outage>, ongoing: &OngoingOutage) {
-    let recorded =
-        outages.iter().rposition(|outage| outage.kind == OutageKind::Standstill && outage.until > ongoing.at);
+    let is_first_part = |outage: &Outage| {
+        outage.until > ongoing.at && ongoing.partitions.iter().any(|partition| outage.partitions.contains(partition))
+    };
+    let recorded = outages.iter().rposition(is_first_part);
     let mut outage = recorded.map(|index| outages.remove(index)).unwrap_or_else(|| Outage {
         at: ongoing.at,
         until: ongoing.at,
@@ -94,10 +139,10 @@ fn add_ongoing(outages: &mut Vec<Outage>, ongoing: &OngoingOutage) {
         caught_up_ms: None,
         protected_ms: None,
         kind: OutageKind::Standstill,
-        cause: "no_progress".to_owned(),
+        cause: "cause not recorded yet".to_owned(),
         reason: None,
         node: None,
-        partitions: ongoing.partitions.iter().copied().collect(),
+        partitions: BTreeSet::new(),
         unavailable_ms: 0.0,
         events: Vec::new(),
         drill: false,
@@ -106,157 +151,175 @@ fn add_ongoing(outages: &mut Vec<Outage>, ongoing: &OngoingOutage) {
     outage.until = outage.until.after(rest_ms);
     outage.duration_ms += rest_ms as f64;
     outage.unavailable_ms += rest_ms as f64 * ongoing.partitions.len() as f64;
-    outage.cause += ", ongoing";
+    outage.partitions.extend(&ongoing.partitions);
     outages.push(outage);
+}
+
+impl History {
+    /// From this time on, no event and no standstill is missing.
+    fn outages_since(&self) -> WallTime {
+        let first_standstill = self.standstills.first().map(|first| first.at);
+        let first = self.events.first().map(|first| first.at).or(first_standstill).unwrap_or(self.now);
+        // The previous release does not report what it has dropped.
+        let trimmed = first_standstill.filter(|_| self.standstills.len() >= STANDSTILLS_MAX);
+        self.complete_since.outages.or(trimmed).map_or(first, |since| since.max(first))
+    }
+
+    pub(crate) fn event(&self, seq: u64) -> Option<&HistoryEvent> {
+        self.events.get(self.events.binary_search_by_key(&seq, |event| event.seq).ok()?)
+    }
+
+    /// Whether the outage belongs to a drill that also killed successors, for which there is no objective.
+    fn may_have_lost_successor(&self, outage: &Outage) -> bool {
+        let operation = outage.events.first().and_then(|seq| self.event(*seq)?.operation);
+        let drill = self.operations.iter().find(|drill| Some(drill.id) == operation);
+        match drill.map(|drill| &drill.kind) {
+            Some(OperationKind::Drill { scenarios, .. }) => scenarios.iter().any(|name| name == "kill-successor"),
+            _ => true,
+        }
+    }
+
+    fn objective_ms(&self, outage: &Outage) -> Option<f64> {
+        if outage.kind != OutageKind::Failover || (outage.drill && self.may_have_lost_successor(outage)) {
+            return None;
+        }
+        match outage.reason? {
+            Reason::ProcessDead => Some(self.settings.objective_ms),
+            Reason::Stalled => self.settings.objective_stalled_ms(),
+            _ => Some(self.settings.objective_silent_ms),
+        }
+    }
+
+    fn entries(&self) -> Vec<Entry> {
+        let mut outages = Outage::all(&self.events, &self.standstills);
+        if let Some(ongoing) = &self.ongoing {
+            add_ongoing(&mut outages, ongoing);
+        }
+        let entry = |outage| Entry {
+            class: Class::of(&outage),
+            objective_ms: self.objective_ms(&outage),
+            is_ongoing: false,
+            outage,
+        };
+        let mut entries = Vec::from_iter(outages.into_iter().map(entry));
+        if let Some(last) = entries.last_mut() {
+            last.is_ongoing = self.ongoing.is_some();
+        }
+        entries.sort_by_key(|entry| entry.outage.at);
+        entries
+    }
+}
+
+fn length_ms(span: &Range<WallTime>) -> f64 {
+    span.end.ms_since(span.start) as f64
 }
 
 impl Period {
     #[must_use]
-    pub fn new(history: History, wanted_since: Option<WallTime>, until: WallTime) -> Self {
-        let History { mut events, standstills, ongoing, mut drills, partitions, lacks_quorum } = history;
-        events.sort_by_key(|event| event.seq);
-        let mut outages = Outage::all(&events, &standstills);
-        if let Some(ongoing) = &ongoing {
-            add_ongoing(&mut outages, ongoing);
-        }
-        let mut known_since =
-            events.first().map(|first| first.at).or(outages.first().map(|first| first.at)).unwrap_or(until);
-        if standstills.len() >= STANDSTILLS_MAX {
-            known_since = standstills.iter().map(|standstill| standstill.at).fold(until, Ord::min).max(known_since);
-        }
-        let since = wanted_since.unwrap_or(known_since).max(known_since).min(until);
+    pub fn new(mut history: History, since: Option<WallTime>, until: Option<WallTime>) -> Self {
+        history.events.sort_by_key(|event| event.seq);
+        history.standstills.sort_by_key(|standstill| standstill.at);
+        history.incidents.sort_by_key(|incident| incident.at);
+        history.operations.sort_by_key(|operation| operation.at);
+        let (complete_since, now) = (history.outages_since(), history.now);
+        let until = match until {
+            Some(until) if until <= now || until.ms_since(now) > CLOCK_SKEW_MS => until,
+            _ => now,
+        };
+        let since = since.unwrap_or(complete_since.min(until));
+        let asked = since..until.max(since);
+        let end = until.min(now);
+        let covered = since.max(complete_since).min(end)..end;
         let mut seen = BTreeSet::new();
-        let initial = events.iter().filter(|event| seen.insert(event.partition) && event.kind == EventKind::Initial);
+        let initial =
+            history.events.iter().filter(|event| seen.insert(event.partition) && event.kind == EventKind::Initial);
         let added_at = initial.map(|event| event.at).collect();
-        outages.retain(|outage| outage.at < until && outage.until.max(protected_at(outage)) >= since);
-        events.retain(|event| (since..until).contains(&event.at));
-        drills.retain(|drill| (since..until).contains(&drill.at));
-        drills.sort_by_key(|drill| drill.at);
-        let is_shortened = wanted_since.is_some_and(|wanted| wanted < since);
-        Self { since, until, is_shortened, lacks_quorum, partitions, added_at, outages, events, drills }
+        Self { asked, covered, added_at, entries: history.entries(), history }
+    }
+
+    /// Whether the time lies in the period that was asked for. Changes and incidents may be older than the first event.
+    pub(crate) fn contains(&self, at: WallTime) -> bool {
+        self.asked.contains(&at)
+    }
+
+    /// The outages that stopped partitions in the period, oldest first.
+    pub(crate) fn outages(&self) -> impl Iterator<Item = &Entry> {
+        let Range { start, end } = self.covered;
+        self.entries.iter().filter(move |Entry { outage, .. }| start < end && outage.at < end && outage.until > start)
+    }
+
+    /// The period's operations, with the drills.
+    pub(crate) fn operations(&self) -> impl Iterator<Item = &Operation> {
+        self.history.operations.iter().filter(|operation| self.contains(operation.at))
+    }
+
+    pub(crate) fn drills(&self) -> impl Iterator<Item = &Operation> {
+        self.operations().filter(|operation| is_drill(operation))
+    }
+
+    /// Takes a time of [`CompleteSince`], and returns it if entries of the period may be missing.
+    pub(crate) fn trimmed_before(&self, complete_since: Option<WallTime>) -> Option<WallTime> {
+        complete_since.filter(|since| *since > self.asked.start)
+    }
+
+    /// Says why the outage's duration is not the time that the period counts, or is not final.
+    pub(crate) fn remarks(&self, entry: &Entry) -> Vec<&'static str> {
+        let has_outlasted = entry.outage.until > self.covered.end && !entry.is_ongoing;
+        let remarks = [
+            (entry.outage.at < self.covered.start, "began before the period"),
+            (has_outlasted, "ended after the period"),
+            (entry.is_ongoing, "still going on"),
+            // The history marks a drill's outage only once a successor has committed.
+            (
+                entry.is_ongoing && self.history.operations.iter().any(Operation::is_running_drill),
+                "perhaps from the running drill",
+            ),
+        ];
+        remarks.into_iter().filter(|(applies, _)| *applies).map(|(_, remark)| remark).collect()
     }
 
     /// How much of a span lies in the period.
     fn overlap_ms(&self, from: WallTime, to: WallTime) -> f64 {
-        to.min(self.until).ms_since(from.max(self.since)) as f64
+        length_ms(&(from.max(self.covered.start)..to.min(self.covered.end)))
     }
 
     #[must_use]
     pub fn totals(&self, class: Class) -> Totals {
         let mut totals = Totals::default();
-        let mut counted_until = self.since;
-        for outage in self.outages.iter().filter(|outage| Class::of(outage) == class) {
+        for Entry { outage, .. } in self.outages().filter(|entry| entry.class == class) {
             let added_later = self.added_at.iter().filter(|at| **at > outage.until).count();
-            let partitions = self.partitions.saturating_sub(added_later).max(outage.partitions.len());
+            let partitions = self.history.partitions.saturating_sub(added_later).max(outage.partitions.len());
             let share = self.overlap_ms(outage.at, outage.until) / outage.until.ms_since(outage.at).max(1) as f64;
             totals.count += 1;
             totals.downtime_ms += share * outage.unavailable_ms / partitions as f64;
-            totals.unprotected_ms += self.overlap_ms(outage.at.max(counted_until), protected_at(outage));
-            counted_until = counted_until.max(protected_at(outage));
+        }
+        // A standby may still be missing after an outage that ended before the period.
+        let mut counted_until = self.covered.start;
+        for entry in self.entries.iter().filter(|entry| entry.class == class) {
+            totals.unprotected_ms += self.overlap_ms(entry.outage.at.max(counted_until), entry.protected_at());
+            counted_until = counted_until.max(entry.protected_at());
         }
         totals
     }
 
-    /// The downtime that has occurred, and what an objective in percent allows.
-    fn budget_ms(&self, objective: f64) -> (f64, f64) {
-        let used_ms = Class::ALL.into_iter().map(|class| self.totals(class).downtime_ms).sum();
-        (used_ms, self.until.ms_since(self.since) as f64 * (1.0 - objective / 100.0))
-    }
-
-    pub(crate) fn verdict(&self, objective: f64) -> Verdict {
-        let (used_ms, allowed_ms) = self.budget_ms(objective);
-        if used_ms > allowed_ms {
-            Verdict::Fail
-        } else if self.since == self.until || self.lacks_quorum {
-            Verdict::Unknown
-        } else {
-            Verdict::Pass
-        }
-    }
-
-    #[must_use]
-    pub fn describe_availability(&self, objective: f64) -> String {
-        let result = match self.verdict(objective) {
-            Verdict::Pass => "met",
-            Verdict::Fail => "missed",
-            Verdict::Unknown if self.lacks_quorum => {
-                return "The availability is unknown: nothing is recorded without a quorum.".to_owned();
-            }
-            Verdict::Unknown => {
-                return "The availability is unknown: the history does not cover this period.".to_owned();
-            }
-        };
-        let (used_ms, allowed_ms) = self.budget_ms(objective);
-        // Rounded down, so that an outage never reads as 100 %.
-        let percent = (1e6 - 1e6 * used_ms / self.until.ms_since(self.since) as f64).floor().max(0.0) / 1e4;
-        format!(
-            "Availability {percent:.4} %: the objective of {objective} % is {result}, with {} of downtime where {} is allowed.",
-            duration(used_ms),
-            duration(allowed_ms)
-        )
-    }
-
+    /// Names the period that was asked for, and the part of it that the history covers.
     #[must_use]
     pub fn coverage(&self) -> String {
-        let limit = if self.is_shortened { " The history reaches back no further." } else { "" };
-        format!("From {} to {}.{limit}", self.since, self.until)
-    }
-}
-
-/// The start of the outage, if the time is not recorded.
-fn protected_at(outage: &Outage) -> WallTime {
-    outage.at.after(outage.protected_ms.unwrap_or_default() as u64)
-}
-
-#[cfg(test)]
-mod tests {
-    use hotspare_api::fixture::events;
-    use hotspare_types::PartitionId;
-
-    use super::*;
-
-    /// Two partitions since time 0. One stops for 10 s at 100 s, and in a drill at 500 s. Its standby is back after 60 s.
-    fn history() -> History {
-        let failover = |seq, at_ms: i64, drill| HistoryEvent {
-            seq,
-            at: WallTime(at_ms),
-            total_ms: Some(10_000.0),
-            resumed_at: Some(WallTime(at_ms + 10_000)),
-            protected_at: Some(WallTime(at_ms + 60_000)),
-            drill,
-            ..events().remove(1)
-        };
-        let first = HistoryEvent { kind: EventKind::Initial, ..failover(1, 0, false) };
-        History {
-            events: vec![first, failover(2, 100_000, false), failover(3, 500_000, true)],
-            partitions: 2,
-            ..History::default()
+        let span = |span: &Range<WallTime>| format!("{} to {} ({})", span.start, span.end, duration(length_ms(span)));
+        let (asked, covered) = (&self.asked, &self.covered);
+        let mut text = format!("From {}.", span(asked));
+        if covered.is_empty() {
+            return text + " The history covers none of this period.";
         }
-    }
-
-    #[test]
-    fn drills_stand_apart_but_count_against_the_objective() {
-        let period = Period::new(history(), None, WallTime(1_000_000));
-        assert_eq!(Class::ALL.map(|class| period.totals(class).count), [1, 0, 1]);
-        assert!(
-            period.describe_availability(99.9).starts_with("Availability 99.0000 %: the objective of 99.9 % is missed")
-        );
-        assert_eq!(period.verdict(98.0), Verdict::Pass);
-    }
-
-    #[test]
-    fn an_outage_counts_with_its_part_in_the_period_even_if_it_goes_on() {
-        let period = Period::new(history(), Some(WallTime(105_000)), WallTime(130_000));
-        assert_eq!(period.totals(Class::Real), Totals { count: 1, downtime_ms: 2_500.0, unprotected_ms: 25_000.0 });
-        let ongoing =
-            Some(OngoingOutage { at: WallTime(900_000), duration_ms: 100_000, partitions: vec![PartitionId(0)] });
-        let period = Period::new(History { ongoing, ..history() }, Some(WallTime(800_000)), WallTime(1_000_000));
-        assert!(period.describe_availability(99.9).starts_with("Availability 75.0000 %"));
-    }
-
-    #[test]
-    fn time_before_the_history_is_not_called_available() {
-        assert!(Period::new(history(), Some(WallTime(-9)), WallTime(9)).coverage().contains("no further"));
-        assert_eq!(Period::new(history(), Some(WallTime(-9)), WallTime(-1)).verdict(99.9), Verdict::Unknown);
+        if covered != asked {
+            text += &format!(" The history covers only {}.", span(covered));
+        }
+        if covered.start > asked.start {
+            text += " It reaches back no further.";
+        }
+        if covered.end < asked.end {
+            text += " The period has not ended yet.";
+        }
+        text
     }
 }

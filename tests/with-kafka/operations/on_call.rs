@@ -31,6 +31,17 @@ fn an_offline_device_has_its_closed_windows_and_all_alarms_are_counted_in_a_larg
             .filter(|it| it["counts"]["high"] == 11_000)
     });
     assert_eq!(found["alarms"].as_array().map(Vec::len), Some(3));
+    // All were raised at the same time, so only their names order the pages.
+    let (mut after, mut devices) = (String::new(), Vec::new());
+    loop {
+        let page = cluster.nodes[0].http_get(&format!("/v1/alarms?newest=500{after}")).expect("a page").json();
+        assert_eq!(page["counts"]["high"], 11_000);
+        let alarms = page["alarms"].as_array().expect("a list");
+        devices.extend(alarms.iter().map(|alarm| alarm["device"].as_str().expect("a name").to_owned()));
+        let Some(last) = alarms.last() else { break };
+        after = format!("&after=[{},{},{}]", last["raised_ms"], last["device"], last["metric"]).replace('"', "%22");
+    }
+    assert_eq!((devices.len(), std::collections::BTreeSet::from_iter(&devices).len()), (11_000, 11_000));
     cluster.wait_until("all outputs", WITHIN, |it| {
         (it.broker.read_committed(&it.output_topic()).len() == all.len()).then_some(())
     });
@@ -106,5 +117,9 @@ fn a_drill_tests_the_delivery_of_its_successors_keeps_its_reports_and_is_no_real
     assert_eq!(std::fs::read_dir(folder).unwrap().count(), 2);
     let out = tokens.ok(&cluster, 0, &["history", "--since", "30d", "--out", &report]);
     assert!(out.contains("faults of drills: 2;") && out.contains("reaches back no further"), "{out}");
+    assert!(out.contains("has no verdict: the history covers only") && out.contains("Drills: 1 of 2 passed"), "{out}");
+    tokens.ok(&cluster, 0, &["history", "--kind", "failover", "--out", &report]);
+    let html = std::fs::read_to_string(report).unwrap();
+    assert!(html.contains("<code>--kind failover</code>") && html.contains(", in a drill</strong>"), "{html}");
     assert_eq!(tokens.ok(&cluster, 0, &["history", "--until", "1d"]), "no events\n");
 }

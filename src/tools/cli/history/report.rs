@@ -1,5 +1,6 @@
 //! `hotspare history --out`.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 
@@ -7,10 +8,11 @@ use hotspare_api::Exit;
 use hotspare_api::client::Client;
 use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::{HistoryDoc, OperationList};
-use hotspare_cluster_core::operation::OperationKind;
+use hotspare_drill::durations::duration;
 use hotspare_drill::html;
-use hotspare_drill::period::{Class, History, Period, Totals, duration};
-use hotspare_types::WallTime;
+use hotspare_drill::period::filter::Filter;
+use hotspare_drill::period::{Class, History, Period, Totals};
+use hotspare_types::{PartitionId, WallTime};
 
 use crate::failure::{CommandResult, Failure};
 
@@ -24,41 +26,47 @@ pub(super) struct Request<'a> {
     pub(super) objective: f64,
 }
 
-/// `history` has the entries of all pages, also those outside the period.
-pub(super) fn write(client: &Client, history: HistoryDoc, request: &Request<'_>, out: &mut dyn Write) -> CommandResult {
-    let HistoryDoc { events, standstills, ongoing_outage: ongoing, has_quorum, .. } = history;
-    let OperationList { operations: mut drills, .. } = client.get("/v1/operations")?.document()?;
-    drills.retain(|operation| matches!(operation.kind, OperationKind::Drill { .. }));
+/// `whole` has the entries of all pages, also those that the period and the filter exclude.
+pub(super) fn write(client: &Client, whole: HistoryDoc, request: &Request<'_>, out: &mut dyn Write) -> CommandResult {
+    let Request { file, since, until, partition, kind, objective } = *request;
+    // The history of the previous release lacks most operations.
+    let OperationList { operations, .. } = client.get("/v1/operations")?.document()?;
+    let operations = BTreeMap::from_iter(whole.operations.into_iter().chain(operations).map(|it| (it.id, it)));
     let status: StatusDoc = client.get("/v1/status")?.document()?;
     let history = History {
-        events,
-        standstills,
-        ongoing,
-        drills,
+        events: whole.events,
+        standstills: whole.standstills,
+        ongoing: whole.ongoing_outage,
+        incidents: whole.incidents,
+        operations: operations.into_values().collect(),
+        device_changes: whole.device_changes,
+        complete_since: whole.complete_since,
         partitions: status.partitions.len(),
-        lacks_quorum: has_quorum == Some(false),
+        settings: status.settings,
+        lacks_quorum: whole.has_quorum == Some(false),
+        now: status.at,
     };
-    let period = Period::new(history, request.since, request.until.unwrap_or(status.at).min(status.at));
-    // A selection of the history would give too high an availability.
-    let objective = if request.kind.is_none() && request.partition.is_none() { Some(request.objective) } else { None };
-    let file = request.file;
-    let page = html::history::page(&status.cluster, &period, objective);
+    let period = Period::new(history, since, until);
+    let filter = Filter { kind, partition: partition.map(PartitionId) };
+    let page = html::history::page(&status.cluster, &period, filter, objective);
     hotspare_os::private_files::create(file)
         .and_then(|mut file| file.write_all(page.as_bytes()))
         .map_err(|error| Failure::other(format!("cannot write {}: {error}", file.display())))?;
-    writeln!(out, "{} events: {}", period.events.len(), file.display())?;
-    if let Some(objective) = objective {
-        writeln!(out, "{}\n{}", period.coverage(), period.describe_availability(objective))?;
-        for class in Class::ALL {
-            let Totals { count, downtime_ms, unprotected_ms } = period.totals(class);
-            writeln!(
-                out,
-                "{}: {count}; downtime {}; without a standby {}",
-                class.name(),
-                duration(downtime_ms),
-                duration(unprotected_ms)
-            )?;
-        }
+    writeln!(out, "{} events: {}\n{}", filter.count_events(&period), file.display(), period.coverage())?;
+    if let Some(flags) = filter.flags() {
+        writeln!(out, "The verdicts and the totals ignore {flags}.")?;
+    }
+    for answer in period.answers(objective) {
+        writeln!(out, "{answer}")?;
+    }
+    // Totals of zero would claim that nothing happened.
+    if period.covered.is_empty() {
+        return Ok(Exit::Done);
+    }
+    for class in Class::ALL {
+        let Totals { count, downtime_ms, unprotected_ms } = period.totals(class);
+        let [downtime, unprotected] = [downtime_ms, unprotected_ms].map(duration);
+        writeln!(out, "{}: {count}; downtime {downtime}; without a standby {unprotected}", class.name())?;
     }
     Ok(Exit::Done)
 }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::results::{Outcome, compared, rank};
 use super::{Measure, Scenario, ms};
+use crate::durations::duration;
 use crate::outage::Summary;
 
 /// The measurements of one fault or operation.
@@ -53,13 +54,13 @@ impl Sample {
     /// The judged time, for people.
     pub(super) fn describe(&self, measure: Measure) -> String {
         match (self.time_ms, self.outage_ms) {
-            (Some(time), ..) if measure == Measure::Protection => format!("protected again after {time:.0} ms"),
+            (Some(time), ..) if measure == Measure::Protection => format!("protected again after {}", duration(time)),
             (Some(time), Some(outage)) if time > outage => {
-                format!("{time:.0} ms at the drill's reader, which is more than the history has")
+                format!("{} at the drill's reader, which is more than the history has", duration(time))
             }
             (Some(time), ..) => match self.caught_up_ms.filter(|caught_up| *caught_up >= time * 1.5) {
-                Some(caught_up) => format!("{time:.0} ms; the input was caught up after {caught_up:.0} ms"),
-                None => format!("{time:.0} ms"),
+                Some(caught_up) => format!("{}; the input was caught up after {}", duration(time), duration(caught_up)),
+                None => duration(time),
             },
             (None, ..) => "not seen".to_owned(),
         }
@@ -136,6 +137,10 @@ pub struct Report {
     pub command: String,
 }
 
+fn describe(times: &Summary) -> String {
+    format!("median {}, longest {}", duration(times.median), duration(times.max))
+}
+
 impl ScenarioReport {
     /// Derives a scenario's verdict from the measured outages or gaps only. [`Report::judge`] adds the verification result.
     pub(super) fn of(scenario: Scenario, objective: Option<Duration>, wanted: u32, samples: Vec<Sample>) -> Self {
@@ -151,21 +156,14 @@ impl ScenarioReport {
                 (Verdict::Unknown, format!("only {} of {wanted} were done", samples.len()))
             }
             (None, _) => (Verdict::Unknown, "nothing was measured".to_owned()),
-            (Some(Summary { median, max, .. }), None) => {
-                (Verdict::Pass, format!("median {median:.0} ms, longest {max:.0} ms; this scenario has no objective"))
-            }
-            (Some(Summary { count, median, p99, max, .. }), Some(objective_ms)) => {
+            (Some(times), None) => (Verdict::Pass, format!("{}; this scenario has no objective", describe(times))),
+            (Some(summary @ Summary { count, p99, max, .. }), Some(objective_ms)) => {
                 let over = times.iter().filter(|time| **time > objective_ms).count();
                 // With at least 100 samples, the objective applies to p99 instead of the maximum.
                 let is_met = p99.unwrap_or(*max) <= objective_ms;
                 let verdict = if is_met { Verdict::Pass } else { Verdict::Fail };
                 let within = count - over;
-                (
-                    verdict,
-                    format!(
-                        "{within} of {count} within {objective_ms:.0} ms; median {median:.0} ms, longest {max:.0} ms"
-                    ),
-                )
+                (verdict, format!("{within} of {count} within {}; {}", duration(objective_ms), describe(summary)))
             }
         };
         Self { scenario, measure: scenario.measure(), objective_ms, verdict, detail, times: summary, samples }
@@ -274,7 +272,7 @@ pub(super) struct BaselineTimes {
 pub(super) mod tests {
     use super::*;
 
-    fn sample(time_ms: Option<f64>) -> Sample {
+    pub(in crate::drill) fn sample(time_ms: Option<f64>) -> Sample {
         let times_ms = time_ms.map(|time_ms| (PartitionId(0), time_ms)).into_iter().collect();
         let events = hotspare_api::fixture::events();
         Sample {

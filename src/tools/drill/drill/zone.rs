@@ -11,6 +11,7 @@ use super::engine::{Drill, Times, Victim};
 use super::preflight::zone_objections;
 use super::remote::RemoteCluster;
 use super::report::Sample;
+use crate::durations::duration;
 
 impl Drill<'_, RemoteCluster<'_>> {
     fn zone_of(&self, slot: &Slot) -> &str {
@@ -50,7 +51,7 @@ impl Drill<'_, RemoteCluster<'_>> {
         let mut text = format!("zone {}", self.zone_of(&victim.slot));
         let slowest = sample.times_ms.iter().max_by(|a, b| a.1.total_cmp(b.1));
         text.extend(slowest.map(|(partition, _)| format!(", partition {partition} was the slowest")));
-        text.extend(sample.protected_ms.map(|ms| format!(", protected again after {ms:.0} ms")));
+        text.extend(sample.protected_ms.map(|ms| format!(", protected again after {}", duration(ms))));
         text
     }
 }

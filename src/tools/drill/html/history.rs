@@ -1,205 +1,217 @@
-//! The report of `hotspare history --out`. Drill reports include its chart of phases.
+//! The report of `hotspare history --out`.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
-use std::iter::once;
 
-use hotspare_cluster_core::history::{HistoryEvent, Outage, Phases, phases_by_name};
+use hotspare_cluster_core::drill::Verdict;
+use hotspare_cluster_core::history::Incident;
+use hotspare_cluster_core::operation::{Operation, OperationKind};
+use hotspare_types::WallTime;
 use maud::{Markup, html};
 
-use super::{BLUE, CHART_WIDTH, GREEN, LABEL_WIDTH, RED, bar, bar_row, chart, document, header_cells, label};
+use super::chart::{self, Measured};
+use super::phases::phases;
+use super::table::{Cell, table};
+use super::timeline::timeline;
+use super::{answer, document};
+use crate::durations::Unit;
 use crate::outage::{P95_SAMPLES_MIN, P99_SAMPLES_MIN, Summary};
-use crate::period::{Class, Period, Totals, duration};
+use crate::period::filter::Filter;
+use crate::period::{Class, Entry, Period, describe, is_drill};
 
-/// The phase chart shows only this many of the newest events.
-const PHASE_ROWS_MAX: usize = 60;
-const PHASE_COLOURS: [&str; 9] = ["#8c564b", "#e377c2", "#9aa0a6", "#c58af9", "#fcad70", "#78d9ec", BLUE, GREEN, RED];
+/// The chart shows only this many of the longest outages. The tables have all.
+const LONGEST_MAX: usize = 15;
 
-/// Renders the report. Without an objective in percent, it has no totals, as for a selection of the history.
+/// `objective` is the availability to meet, in percent.
 #[must_use]
-pub fn page(cluster: &str, period: &Period, objective: Option<f64>) -> String {
-    let of = |class| Vec::from_iter(period.outages.iter().filter(|outage| Class::of(outage) == class));
-    let real = of(Class::Real);
+pub fn page(cluster: &str, period: &Period, filter: Filter<'_>, objective: f64) -> String {
     let body = html! {
         p { (period.coverage()) }
-        @if let Some(objective) = objective {
-            @let verdict = period.verdict(objective).name();
-            p { strong class=(verdict) { (period.describe_availability(objective)) } }
-            (totals(period))
-        }
-        h2 { "Real outages" }
-        (percentiles(&real))
-        (list(&real))
-        h2 { "Planned work" }
-        (percentiles(&of(Class::Planned)))
-        h2 { "Drills" }
-        (percentiles(&of(Class::Drill)))
-        ul {
-            @for drill in &period.drills {
-                li { (drill.at) ", " (drill.id) ", by " (drill.by) ": " (drill.detail.as_deref().unwrap_or("running")) }
+        @if let Some(flags) = filter.flags() {
+            p {
+                strong { "Filter: " code { (flags) } ". " }
+                "The verdicts and the totals ignore the filter."
+                @if filter.partition.is_some() && filter.has_kind("operation") { " So do the lists of drills and changes." }
+                @if let Some(partition) = filter.partition.filter(|it| it.0 as usize >= period.history.partitions) {
+                    " The cluster has no partition " (partition) "."
+                }
             }
         }
-        (phases(period.events.iter()))
-        (timeline(&period.events))
+        @for it in period.answers(objective) { (answer(it.verdict, &it.headline, &it.detail)) }
+        @if !period.covered.is_empty() {
+            (totals(period))
+            @if filter.has_outages() || filter.has_kind("initial") { (timeline(period, filter)) }
+            @if filter.has_outages() { (outages(period, filter)) }
+        }
+        @if filter.has_kind("operation") { (drills(period)) (changes(period)) }
+        @if filter.has_kind("incident") { (incidents(period, filter)) }
     };
     document(&format!("Recovery times of {cluster}"), body)
 }
 
-fn totals(period: &Period) -> Markup {
-    let unrecorded =
-        period.outages.iter().filter(|outage| !outage.events.is_empty() && outage.protected_ms.is_none()).count();
+/// Stands in for an empty list. It claims no more than the filter and the history allow.
+fn none(what: &str, filter: Filter<'_>) -> Markup {
     html! {
-        table {
-            tr { (header_cells(&["", "N", "downtime", "without a standby"])) }
-            @for class in Class::ALL {
-                @let Totals { count, downtime_ms, unprotected_ms } = period.totals(class);
-                tr { td { (class.name()) } td { (count) } td { (duration(downtime_ms)) } td { (duration(unprotected_ms)) } }
-            }
-        }
         p {
-            "Downtime is averaged over the partitions, and all three kinds count against the objective. The time without a standby "
+            "No " (what) " are recorded for this period"
+            @if let Some(flags) = filter.flags() { " that match " code { (flags) } }
+            "."
+        }
+    }
+}
+
+fn warn_if_trimmed(period: &Period, what: &str, complete_since: Option<WallTime>) -> Markup {
+    html! {
+        @if let Some(since) = period.trimmed_before(complete_since) {
+            p.unknown { (what) " before " (since) " may be missing: the history keeps only the newest." }
+        }
+    }
+}
+
+fn totals(period: &Period) -> Markup {
+    let totals = Class::ALL.map(|class| (class, period.totals(class)));
+    let unit = Unit::for_all(totals.iter().flat_map(|(_, it)| [it.downtime_ms, it.unprotected_ms]));
+    let rows = totals.map(|(class, it)| {
+        let times = [it.downtime_ms, it.unprotected_ms].map(|ms| Cell::time(unit, Some(ms)));
+        [Cell::word(class.name()), Cell::number(it.count)].into_iter().chain(times).collect()
+    });
+    let has_lost_active = |entry: &&Entry| entry.is_ongoing || !entry.outage.events.is_empty();
+    let unrecorded =
+        period.outages().filter(has_lost_active).filter(|entry| entry.outage.protected_ms.is_none()).count();
+    html! {
+        (table("Totals", &["kind", "N", "downtime", "without a standby"], rows))
+        p.note {
+            "Downtime is averaged over the partitions, and all three kinds count against the availability. The time without a standby "
             "runs from the loss of an active until all partitions have warm standbys again. The loss of a node without actives is not recorded."
             @if unrecorded > 0 { " That time is missing for " (unrecorded) " of the outages: it goes on, or an older version did not record it." }
         }
     }
 }
 
-fn list(outages: &[&Outage]) -> Markup {
+fn outages(period: &Period, filter: Filter<'_>) -> Markup {
+    let entries = Vec::from_iter(period.outages().filter(|entry| filter.has_outage(&entry.outage)));
+    let times_ms = entries
+        .iter()
+        .flat_map(|entry| [Some(entry.outage.duration_ms), entry.outage.protected_ms, entry.objective_ms]);
+    let unit = Unit::for_all(times_ms.flatten());
     html! {
-        @if !outages.is_empty() {
-            table {
-                tr { (header_cells(&["began", "node", "cause", "partitions", "outage", "without a standby"])) }
-                @for outage in outages {
-                    tr {
-                        td { (outage.at) }
-                        td { (outage.node.as_ref().map_or("–", |slot| &slot.0)) }
-                        td { (outage.cause) }
-                        td { (outage.partitions.len()) }
-                        td { (duration(outage.duration_ms)) }
-                        td { (outage.protected_ms.map_or("–".to_owned(), duration)) }
-                    }
-                }
-            }
+        (longest(period, &entries, unit))
+        @for (class, title) in Class::ALL.into_iter().zip(["Real outages", "Planned work", "Faults of drills"]) {
+            @let of_class = Vec::from_iter(entries.iter().copied().filter(|entry| entry.class == class));
+            h2 { (title) }
+            @if of_class.is_empty() { (none("such outages", filter)) }
+            (percentiles(&of_class, unit))
+            (list(period, &of_class, unit))
         }
+        (phases(entries.iter().map(|entry| &entry.outage), |seq| period.history.event(seq), unit))
     }
 }
 
-fn percentiles(outages: &[&Outage]) -> Markup {
-    if outages.is_empty() {
-        return html! { p { "No outage." } };
+fn longest(period: &Period, entries: &[&Entry], unit: Unit) -> Markup {
+    let mut longest = entries.to_vec();
+    longest.sort_by(|a, b| b.outage.duration_ms.total_cmp(&a.outage.duration_ms));
+    let measured = longest.into_iter().take(LONGEST_MAX).map(|entry| Measured {
+        name: describe(&entry.outage),
+        note: [vec![entry.outage.at.to_string().as_str()], period.remarks(entry)].concat().join(", ")
+            + if entry.class == Class::Drill { ", drill" } else { "" },
+        group: entry.class as usize,
+        ms: Some(entry.outage.duration_ms),
+        objective_ms: entry.objective_ms,
+    });
+    let mut note = "An outage lasts until its slowest partition resumes.".to_owned();
+    if entries.len() > LONGEST_MAX {
+        note += &format!(" These are the longest {LONGEST_MAX} of {}.", entries.len());
     }
+    chart::durations("Outages, longest first", &note, unit, &Class::ALL.map(Class::name), &Vec::from_iter(measured))
+}
+
+fn list(period: &Period, entries: &[&Entry], unit: Unit) -> Markup {
+    let rows = entries.iter().map(|entry| {
+        let outage = &entry.outage;
+        let missed = entry.misses_objective().then_some(Verdict::Fail);
+        vec![
+            Cell::word(outage.at),
+            Cell::text(describe(outage)).with_notes(period.remarks(entry)),
+            Cell::number(outage.partitions.len()),
+            Cell::time(unit, Some(outage.duration_ms)).judged(missed),
+            Cell::time(unit, entry.objective_ms).with_notes(missed.map(|_| "missed")),
+            Cell::time(unit, outage.protected_ms),
+        ]
+    });
+    table("Each outage", &["began", "what", "partitions", "outage", "objective", "without a standby"], rows)
+}
+
+fn percentiles(entries: &[&Entry], unit: Unit) -> Markup {
     let mut by_cause: BTreeMap<_, Vec<f64>> = BTreeMap::new();
-    for outage in outages {
+    for Entry { outage, .. } in entries.iter().filter(|entry| !entry.is_ongoing) {
         by_cause.entry((outage.kind.name(), &outage.cause)).or_default().push(outage.duration_ms);
     }
-    let cells = |Summary { min, median, p95, p99, max, .. }| {
+    let rows = by_cause.iter().filter_map(|((kind, cause), times)| {
+        let Summary { count, min, median, p95, p99, max, .. } = Summary::of(times)?;
         let columns =
             [(Some(min), 1), (Some(median), 1), (p95, P95_SAMPLES_MIN), (p99, P99_SAMPLES_MIN), (Some(max), 1)];
-        columns.map(|(ms, samples_min)| ms.map_or_else(|| format!("N < {samples_min}"), duration))
+        let times = columns
+            .map(|(ms, samples_min)| Cell::number(ms.map_or_else(|| format!("N < {samples_min}"), |ms| unit.show(ms))));
+        Some([Cell::text(format!("{kind}, {cause}")), Cell::number(count)].into_iter().chain(times).collect())
+    });
+    table("Finished outages by cause", &["kind and cause", "N", "min", "median", "p95", "p99", "max"], rows)
+}
+
+fn drills(period: &Period) -> Markup {
+    let row = |drill: &Operation| {
+        let OperationKind::Drill { scenarios, .. } = &drill.kind else { return None };
+        let verdict = drill.drill_verdict().map_or("running", Verdict::name);
+        let result = drill.detail.as_deref().map(|detail| detail.trim_start_matches(&format!("{verdict}: ")));
+        Some(vec![
+            Cell::word(drill.at).with_notes([drill.id]),
+            Cell::text(scenarios.join(", ")),
+            Cell::text(&drill.by),
+            Cell::text(&drill.reason),
+            Cell::text(verdict).judged(drill.drill_verdict()).with_notes(result),
+        ])
     };
     html! {
-        table {
-            tr { (header_cells(&["kind and cause", "N", "min", "median", "p95", "p99", "max"])) }
-            @for ((kind, cause), times) in &by_cause {
-                tr { td { (kind) ", " (cause) } td { (times.len()) } @for cell in Summary::of(times).into_iter().flat_map(cells) { td { (cell) } } }
-            }
-        }
+        h2 { "Drills" }
+        (warn_if_trimmed(period, "Drills", period.history.complete_since.drills))
+        @if period.drills().next().is_none() { (none("drills", Filter::default())) }
+        (table("Each drill", &["began", "scenarios", "who", "why", "verdict"], period.drills().filter_map(row)))
     }
 }
 
-/// The phases of the slowest partition of each outage.
-pub(crate) fn phases<'a>(events: impl Iterator<Item = &'a HistoryEvent>) -> Markup {
-    let events: BTreeMap<_, _> = events.map(|event| (event.seq, event)).collect();
-    let outages = Outage::all(events.values().copied(), &[]);
-    let newest = outages.iter().rev().filter_map(|outage| events.get(outage.events.first()?)).take(PHASE_ROWS_MAX);
-    let length = |event: &&HistoryEvent| phases_by_name(&event.phases_ms).iter().map(|(_, ms)| ms).sum();
-    let longest = newest.clone().map(length).fold(1.0, f64::max);
-    let coloured = |phases: &Phases| phases_by_name(phases).into_iter().zip(PHASE_COLOURS);
-    let legend = html! {
-        @for (index, ((name, _), colour)) in coloured(&Phases::default()).enumerate() {
-            @let x = LABEL_WIDTH + 84.0 * index as f64;
-            (bar(x, 10.0, colour, name)) (label(x + 14.0, name))
-        }
-    };
-    let rows = newest.map(|event| {
-        let phases = coloured(&event.phases_ms).filter(|((_, ms), _)| *ms > 0.0);
-        let segments = phases.map(|((name, ms), colour)| (ms / longest, colour, format!("{name} {ms:.1} ms")));
-        let name = format!("{}: {}, partition {}", event.seq, event.reason.name(), event.partition);
-        bar_row(&name, segments, if event.drill { "drill" } else { "" })
+fn changes(period: &Period) -> Markup {
+    let operations = period.operations().filter(|operation| !is_drill(operation)).map(|it| {
+        let what = Cell::text(it.summary()).with_notes(it.details());
+        (it.at, [what, Cell::text(&it.by), Cell::text(&it.reason), Cell::text(it.outcome())])
     });
-    chart("Where the time went, newest first", once(legend).chain(rows))
-}
-
-fn timeline(events: &[HistoryEvent]) -> Markup {
-    let (Some(first), Some(last)) = (events.first(), events.last()) else { return Markup::default() };
-    // Extend the axis past the last event, so that the current tenures are visible.
-    let span = ((last.at.0 - first.at.0) as f64).max(1000.0) * 1.05;
-    let x = |at: i64| LABEL_WIDTH + (CHART_WIDTH - LABEL_WIDTH) * ((at - first.at.0) as f64 / span).clamp(0.0, 1.0);
-    let mut lanes: BTreeMap<_, Vec<Markup>> = BTreeMap::new();
-    for (index, event) in events.iter().enumerate() {
-        let next = events.iter().skip(index + 1).find(|later| later.partition == event.partition);
-        let (start, end) = (x(event.at.0), next.map_or(CHART_WIDTH, |next| x(next.at.0)));
-        let tooltip = format!("{}: epoch {}, {}, {}", event.at, event.epoch, event.reason.name(), event.result.name());
-        lanes.entry((&event.to.slot, event.partition)).or_default().push(bar(start, end - start, GREEN, &tooltip));
-    }
-    let rows = lanes.iter().map(|((slot, partition), tenures)| {
-        html! { (label(0.0, &format!("{slot}, partition {partition}"))) @for tenure in tenures { (tenure) } }
+    let devices = period.history.device_changes.iter().filter(|change| period.contains(change.at)).map(|it| {
+        let what = Cell::text(format!("change the device table: {it}")).with_notes(&it.examples);
+        (it.at, [what, Cell::text(&it.by), Cell::text(&it.reason), Cell::text("done")])
     });
-    chart("Who was active", rows.chain([label(LABEL_WIDTH, &format!("{} to {}", first.at, last.at))]))
+    let mut changes = Vec::from_iter(operations.chain(devices));
+    changes.sort_by_key(|(at, _)| *at);
+    let is_empty = changes.is_empty();
+    let rows = changes.into_iter().map(|(at, cells)| [Cell::word(at)].into_iter().chain(cells).collect());
+    html! {
+        h2 { "Changes" }
+        (warn_if_trimmed(period, "Changes of devices", period.history.complete_since.devices))
+        (warn_if_trimmed(period, "Operations", period.history.complete_since.operations))
+        @if is_empty { (none("changes", Filter::default())) }
+        (table("Each change", &["when", "what", "who", "why", "result"], rows))
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use hotspare_api::fixture::events;
-
-    use super::*;
-    use crate::period::History;
-
-    fn page(cluster: &str, events: Vec<HistoryEvent>) -> String {
-        let history = History { events, partitions: 2, ..History::default() };
-        super::page(cluster, &Period::new(history, None, hotspare_api::fixture::NOW.after(60_000)), Some(99.9))
-    }
-
-    fn failovers(count: u64) -> Vec<HistoryEvent> {
-        let (mut all, one) = (events(), events().remove(1));
-        all.extend((0..count).map(|seq| {
-            #[expect(clippy::cast_precision_loss, reason = "small")]
-            let total_ms = Some(20.0 + seq as f64);
-            HistoryEvent { seq: 10 + seq, at: one.at.after(200 * (seq + 1)), total_ms, ..one.clone() }
-        }));
-        all
-    }
-
-    #[test]
-    fn percentiles_need_enough_samples() {
-        let few = page("a", failovers(3));
-        assert!(
-            few.contains("<td>failover, process_dead</td><td>4</td><td>20.0 ms</td><td>22.0 ms</td><td>N &lt; 20</td>"),
-            "{few}"
-        );
-        let many = page("a", failovers(99));
-        // The 100 samples are 20 to 118 ms and the fixture's 45.9 ms.
-        assert!(
-            many.contains(
-                "<td>100</td><td>20.0 ms</td><td>69.0 ms</td><td>113.0 ms</td><td>117.0 ms</td><td>118.0 ms</td>"
-            ),
-            "{many}"
-        );
-    }
-
-    #[test]
-    fn the_page_is_escaped_and_self_contained() {
-        let html = page("<b>&", failovers(70));
-        for foreign in ["http://", "https://", "src=", "href=", "@import", "url("] {
-            assert!(!html.contains(foreign), "{foreign}");
-        }
-        assert!(html.contains("Recovery times of &lt;b&gt;&amp;") && !html.contains("<b>"));
-        for (open, close) in
-            [("<svg ", "</svg>"), ("<table>", "</table>"), ("<rect ", "</rect>"), ("<text ", "</text>")]
-        {
-            assert_eq!(html.matches(open).count(), html.matches(close).count(), "{open}");
-        }
-        assert!(html.contains("hotspare-2, partition 1") && html.contains("catch_up 2.0 ms"));
-        let numbers = |text: &str| text.contains("NaN") || text.contains("inf\"");
-        assert!(!numbers(&html) && !numbers(&page("a", Vec::new())));
+fn incidents(period: &Period, filter: Filter<'_>) -> Markup {
+    let all = period.history.incidents.iter();
+    let incidents = Vec::from_iter(all.filter(|it| period.contains(it.at) && filter.has_incident(it)));
+    let rows = incidents.iter().map(|Incident { at, node, partition, kind, detail }| {
+        vec![Cell::word(at), Cell::text(kind.name()).with_notes([detail]), Cell::text(node), Cell::number(partition)]
+    });
+    html! {
+        h2 { "Incidents" }
+        (warn_if_trimmed(period, "Incidents", period.history.complete_since.incidents))
+        @if incidents.is_empty() { (none("incidents", filter)) }
+        (table("Each incident", &["when", "what", "node", "partition"], rows))
     }
 }
