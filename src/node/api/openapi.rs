@@ -54,6 +54,7 @@ pub const ALARMS: &[Parameter] = &[
     ("alarm", "string", "Only the rule of this name."),
     ("label", "string", "Only alarms with this label, as `NAME=VALUE`. Can be repeated."),
     ("newest", "integer", "Count the alarms, and return the newest of each rule on one page: from 0 to 500 each."),
+    ("after", "string", "With `newest`: continue after this alarm, written as JSON: `[raised_ms, device, metric]`."),
     ("device", "string", "Only this device."),
     ("metric", "string", "Only this metric."),
     PARTITION,

@@ -1,6 +1,6 @@
 //! The response bodies other than the status document.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hotspare_cluster_core::history::{CompleteSince, HistoryEvent, Incident, Outage, Standstill};
 use hotspare_cluster_core::operation::{Operation, PartitionPreflight};
@@ -243,9 +243,21 @@ pub struct AlarmsDoc {
     /// With `newest`: the number of matching alarms by rule.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub counts: BTreeMap<String, u64>,
+    /// With `newest`: the current rules by name, including those without an open alarm.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rules: BTreeMap<String, RuleDoc>,
     /// The `raised` event of each open alarm.
     #[schemars(with = "Vec<AlarmDoc>")]
     pub alarms: Vec<Box<RawValue>>,
+}
+
+/// An alarm rule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RuleDoc {
+    /// When the rule raises and clears, for people.
+    pub condition: String,
+    /// The names of the labels that its alarms have.
+    pub labels: BTreeSet<String>,
 }
 
 /// The response of `/v1/outputs` and `/v1/alarm-events`.

@@ -47,7 +47,7 @@ pub use ids::SeriesId;
 pub use memory::allocator::Backing;
 pub use operations::Operation;
 pub use plans::SettingsRequest;
-pub use query::{Cursor, OpenWindow, Query, QueryKind, QueryPage, StaleCursor};
+pub use query::{AlarmPosition, Cursor, OpenWindow, Query, QueryKind, QueryPage, StaleCursor};
 pub use releases::{Holding, HoldingsPage};
 pub use schemas::StoredSchemas;
 pub use sizing::SeriesCost;

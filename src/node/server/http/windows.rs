@@ -20,7 +20,7 @@ use hotspare_types::PartitionId;
 use cluster::Search;
 pub(super) use local::serve_peers;
 use local::{PartitionPage, page_end};
-use newest::{Counts, add_counts, keep_newest};
+use newest::{Counts, Rules, add_counts, add_rules, keep_newest};
 use request::{WindowsRequest, write_cursor};
 
 use super::Shared;
@@ -43,14 +43,14 @@ pub(super) async fn alarms(
     uri: Uri,
 ) -> Result<Json<AlarmsDoc>, HttpError> {
     let request = WindowsRequest::parse(&uri, shared.options.query_windows_max)?;
-    let (WindowsDoc { complete, missing, elsewhere, next, partitions }, counts) =
+    let (WindowsDoc { complete, missing, elsewhere, next, partitions }, counts, rules) =
         find(&shared, &request, &headers, &uri).await?;
     let age_ms = partitions.iter().map(|partition| partition.as_of.age_ms).max();
     let mut alarms = partitions.into_iter().flat_map(|partition| partition.windows).collect();
     if let Some(newest) = request.query.newest {
         keep_newest(&mut alarms, newest);
     }
-    Ok(Json(AlarmsDoc { complete, missing, elsewhere, next, age_ms, counts, alarms }))
+    Ok(Json(AlarmsDoc { complete, missing, elsewhere, next, age_ms, counts, rules, alarms }))
 }
 
 fn requested_partitions(request: &WindowsRequest, view: &View) -> Result<Vec<PartitionId>, HttpError> {
@@ -74,7 +74,7 @@ async fn find(
     request: &WindowsRequest,
     headers: &HeaderMap,
     uri: &Uri,
-) -> Result<(WindowsDoc, Counts), HttpError> {
+) -> Result<(WindowsDoc, Counts, Rules), HttpError> {
     let view = shared.source.view();
     let partitions = requested_partitions(request, &view)?;
     let results = partitions.into_iter().map(|partition| (partition, Err(QueryError::NotHere))).collect();
@@ -89,10 +89,12 @@ async fn find(
         document.next = following.map(|following| write_cursor(following, None));
     }
     let mut total = Counts::new();
+    let mut all_rules = Rules::new();
     let deadline = Instant::now() + SEARCH_TIMEOUT;
     for (partition, result) in search.results {
         match result {
-            Ok(PartitionPage { mut found, next, counts, has_device }) => {
+            Ok(PartitionPage { mut found, next, counts, rules, has_device }) => {
+                add_rules(&mut all_rules, rules);
                 add_counts(&mut total, counts);
                 if let Some(device) = &request.query.device
                     && request.closed > 0
@@ -119,9 +121,9 @@ async fn find(
     }
     document.complete = document.missing.is_empty();
     if !document.partitions.is_empty() {
-        return Ok((document, total));
+        return Ok((document, total, all_rules));
     }
-    let Some((partition, error)) = first_error else { return Ok((document, total)) };
+    let Some((partition, error)) = first_error else { return Ok((document, total, all_rules)) };
     let advice = if shared.source.health().is_kafka_silent() && error != QueryError::NotHere {
         "this node cannot reach Kafka; raise max_age to read its last known state".to_owned()
     } else {

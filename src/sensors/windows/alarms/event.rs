@@ -1,5 +1,6 @@
 //! The records of the alarm topic.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::sync::Arc;
@@ -85,9 +86,14 @@ fn write_optional(text: &mut Vec<u8>, content: Option<&str>) {
     }
 }
 
-impl Event<'_> {
+impl<'a> Event<'a> {
     pub(crate) fn state(&self) -> &'static str {
         if self.is_raised { "raised" } else { "cleared" }
+    }
+
+    /// Orders the open alarms of a rule like `AlarmPosition` of a query.
+    pub(crate) fn sort_key(&self) -> (Reverse<i64>, &'a str, Option<&'a str>) {
+        (Reverse(self.raised_ms), self.device, self.metric)
     }
 
     pub(crate) fn has_labels(&self, alarms: &Alarms, wanted: &[(String, String)]) -> bool {

@@ -7,6 +7,7 @@ use hotspare_readings::canonical::{Canonical, signed};
 use hotspare_readings::expression::Expression;
 use hotspare_readings::scan::is_equal;
 use hotspare_types::InputPartition;
+use hotspare_types::units::Timespan;
 use serde::{Deserialize, Serialize};
 
 use super::condition::{Conditions, Dialect, Variable};
@@ -132,6 +133,21 @@ impl Rule {
         self.ages.iter().map(|(_, age_ms)| *age_ms)
     }
 
+    /// When the rule raises and clears, for people: `value > -15 for 5m, until value < -17`.
+    #[must_use]
+    pub fn condition_text(&self) -> String {
+        let lasting = |text: &str, wait_ms: i64| match wait_ms {
+            0 => text.to_owned(),
+            _ => format!("{text} for {}", Timespan::from_ms(wait_ms.unsigned_abs())),
+        };
+        let Some(Conditions { raise, clear }) = &self.conditions else { return lasting("silent", self.wait_ms) };
+        let raise = lasting(raise.text(), self.wait_ms);
+        match clear {
+            Some(clear) => format!("{raise}, until {}", lasting(clear.text(), self.clear_wait_ms)),
+            None => raise,
+        }
+    }
+
     pub fn has_filter(&self) -> bool {
         self.only.is_some()
     }
@@ -183,6 +199,12 @@ pub struct Alarms {
 }
 
 impl Alarms {
+    /// The names of the labels that the alarms of a rule have.
+    #[must_use]
+    pub fn label_names(&self, rule: &Rule) -> BTreeSet<String> {
+        self.labels.iter().chain(rule.labels.keys()).cloned().collect()
+    }
+
     #[must_use]
     pub fn has_silence_rule(&self) -> bool {
         self.rules().iter().any(|rule| rule.kind == Kind::Silence)

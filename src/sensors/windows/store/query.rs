@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotspare_types::PartitionId;
+use serde::Deserialize;
 
 use super::series::Series;
 use super::series::definition::Definition;
 use super::series::fold::Fold;
 use super::tables::series::SeriesTable;
 use super::{AlarmCount, SeriesId, Store};
-use crate::alarms::SubjectKey;
+use crate::alarms::{Alarms, SubjectKey};
 use crate::settings::Settings;
 use crate::window::{Content, OutputFormat, WindowView};
 use hotspare_readings::text::as_string;
@@ -40,6 +41,8 @@ pub struct Query {
     pub labels: Vec<(String, String)>,
     /// Counts the alarms, and returns at most this many of each rule on a page.
     pub newest: Option<usize>,
+    /// With `newest`: returns only the alarms that follow this one.
+    pub after: Option<AlarmPosition>,
     /// The cursor returned with the previous page.
     pub from: Option<Cursor>,
     /// The approximate page size. A series is never split across pages.
@@ -50,6 +53,21 @@ impl Query {
     fn is_plain_count(&self) -> bool {
         *self
             == Self { kind: QueryKind::Alarms(None), newest: Some(0), windows_max: self.windows_max, ..Self::default() }
+    }
+}
+
+/// The place of an alarm among those of its rule: the newest first, and then by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+pub struct AlarmPosition {
+    raised_ms: i64,
+    device: String,
+    metric: Option<String>,
+}
+
+impl AlarmPosition {
+    #[must_use]
+    pub fn sort_key(&self) -> (Reverse<i64>, &str, Option<&str>) {
+        (Reverse(self.raised_ms), &self.device, self.metric.as_deref())
     }
 }
 
@@ -90,6 +108,12 @@ pub struct OpenWindow {
 }
 
 impl QueryPage {
+    /// The rules that were in force when the page was read.
+    #[must_use]
+    pub fn alarm_rules(&self) -> &Alarms {
+        self.settings.alarms()
+    }
+
     pub fn windows(&self) -> impl Iterator<Item = OpenWindow> + '_ {
         let of_series = move |series| Definition::all(&self.settings).flat_map(move |it| self.render(series, it));
         self.series.iter().flat_map(of_series)
@@ -232,10 +256,12 @@ impl Store {
             }
         }
         if let Some(newest) = query.newest {
-            events.sort_unstable_by_key(|event| (event.rule, Reverse(event.raised_ms), event.device, event.metric));
+            events.sort_unstable_by_key(|event| (event.rule, event.sort_key()));
             let by_rule = events.chunk_by(|one, other| one.rule == other.rule);
             found.counts = by_rule.clone().map(|all| (all[0].rule.to_owned(), all.len() as u64)).collect();
-            events = by_rule.flat_map(|all| all.iter().take(newest).copied()).collect();
+            let after = query.after.as_ref().map(AlarmPosition::sort_key);
+            let following = by_rule.map(|all| all.iter().filter(|event| after.is_none_or(|it| event.sort_key() > it)));
+            events = following.flat_map(|all| all.take(newest).copied()).collect();
         }
         found.alarms =
             events.iter().map(|event| as_string(|text| event.write(text, self.partition(), alarms, false))).collect();

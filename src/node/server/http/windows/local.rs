@@ -14,7 +14,7 @@ use hotspare_windows::store::QueryKind;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::newest::{Counts, add_counts, keep_newest};
+use super::newest::{Counts, Rules, add_counts, add_rules, describe_rules, keep_newest};
 use super::request::{WindowsRequest, write_cursor};
 use crate::device_table::census::PageQuery;
 use crate::http::Shared;
@@ -32,6 +32,9 @@ pub(super) struct PartitionPage {
     pub(super) next: Option<String>,
     #[serde(default)]
     pub(super) counts: Counts,
+    /// A node puts the rules of all its partitions on the first one, so that they cross the network once.
+    #[serde(default, skip_serializing_if = "Rules::is_empty")]
+    pub(super) rules: Rules,
     #[serde(default)]
     pub(super) has_device: bool,
 }
@@ -65,6 +68,10 @@ pub(super) async fn query(shared: &Shared, request: &WindowsRequest, partitions:
         && let Some((partition, result)) = pages.next().await
     {
         results.insert(partition, result);
+    }
+    let mut found = results.values_mut().flatten();
+    if let Some(first) = found.next() {
+        found.for_each(|page| add_rules(&mut first.rules, std::mem::take(&mut page.rules)));
     }
     results
 }
@@ -120,6 +127,7 @@ fn page(
     Ok(PartitionPage {
         found: PartitionWindows { partition, windows, closed: Vec::new(), closed_is_cut: false, as_of },
         next: found.next.map(|next| write_cursor(partition, Some(next))),
+        rules: if request.query.newest.is_some() { describe_rules(found.alarm_rules()) } else { Rules::new() },
         counts: found.counts,
         has_device: found.has_device,
     })

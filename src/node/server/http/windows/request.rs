@@ -7,7 +7,7 @@ use axum::http::Uri;
 use hotspare_api::openapi;
 use hotspare_types::PartitionId;
 use hotspare_types::units::Timespan;
-use hotspare_windows::store::{Cursor, Query, QueryKind};
+use hotspare_windows::store::{AlarmPosition, Cursor, Query, QueryKind};
 
 use crate::http::error::HttpError;
 use crate::http::query::Parameters;
@@ -64,9 +64,22 @@ impl WindowsRequest {
                 "parameter \"newest\" is at most {NEWEST_MAX}, and excludes \"cursor\" and \"limit\""
             )));
         }
+        let after = parameters.text("after").map(read_position).transpose()?;
+        if after.is_some() && newest.is_none() {
+            return Err(HttpError::bad_request("parameter \"after\" needs \"newest\""));
+        }
         let from = cursor.and_then(|(_, from)| from);
         Ok(Self {
-            query: Query { kind, device: text("device"), metric: text("metric"), labels, newest, from, windows_max },
+            query: Query {
+                kind,
+                device: text("device"),
+                metric: text("metric"),
+                labels,
+                newest,
+                after,
+                from,
+                windows_max,
+            },
             first: cursor.map_or(PartitionId(0), |(partition, _)| partition),
             partition,
             range_ms,
@@ -98,6 +111,12 @@ fn read_label(text: &str) -> Result<(String, String), HttpError> {
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
         None => Err(HttpError::bad_request(format!("parameter \"label\" is \"{text}\"; write NAME=VALUE"))),
     }
+}
+
+fn read_position(text: &str) -> Result<AlarmPosition, HttpError> {
+    serde_json::from_str(text).map_err(|_| {
+        HttpError::bad_request(format!("parameter \"after\" is \"{text}\"; write [raised_ms, device, metric] as JSON"))
+    })
 }
 
 fn parse_cursor(text: &str) -> Option<(PartitionId, Option<Cursor>)> {
