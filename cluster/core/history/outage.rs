@@ -174,6 +174,8 @@ impl Outage {
         if other.precedence() > self.precedence() {
             std::mem::swap(self, &mut other);
         }
+        // A drill must not hide a real failover that follows at once.
+        self.drill &= other.drill || other.kind != OutageKind::Failover;
         // The parts are one period, so all times count from its start.
         let at = self.at.min(other.at);
         for part in [&mut *self, &mut other] {
@@ -297,6 +299,16 @@ mod tests {
             event(3, 1, "silent", 9_000, 320.0),
         ];
         assert_eq!(summary(&freezes, &[]).len(), 3);
+    }
+
+    #[test]
+    fn an_outage_that_includes_a_real_failover_is_no_drill() {
+        let drill = HistoryEvent { drill: true, ..event(1, 0, "process_dead", 2_000, 50.0) };
+        let real = HistoryEvent { from_incarnation: 8, ..event(2, 1, "process_dead", 3_000, 50.0) };
+        let around = [standstill(1_000, 4_000, None)];
+        let flags = |events: &[HistoryEvent]| Vec::from_iter(Outage::all(events, &around).iter().map(|it| it.drill));
+        assert_eq!(flags(std::slice::from_ref(&drill)), [true]);
+        assert_eq!(flags(&[drill, real]), [false]);
     }
 
     #[test]

@@ -166,8 +166,7 @@ fn drills(period: &Period) -> Markup {
         let result = drill.detail.as_deref().map(|detail| detail.trim_start_matches(&format!("{verdict}: ")));
         Some(vec![
             Cell::word(drill.at).with_notes([drill.id]),
-            Cell::text(scenarios.join(", ")),
-            Cell::text(&drill.by),
+            Cell::text(scenarios.join(", ")).with_notes([format!("run by {}", drill.by)]),
             Cell::text(&drill.reason),
             Cell::text(verdict).judged(drill.drill_verdict()).with_notes(result),
         ])
@@ -176,7 +175,7 @@ fn drills(period: &Period) -> Markup {
         h2 { "Drills" }
         (warn_if_trimmed(period, "Drills", period.history.complete_since.drills))
         @if period.drills().next().is_none() { (none("drills", Filter::default())) }
-        (table("Each drill", &["began", "scenarios", "who", "why", "verdict"], period.drills().filter_map(row)))
+        (table("Each drill", &["began", "scenarios", "why", "verdict"], period.drills().filter_map(row)))
     }
 }
 
