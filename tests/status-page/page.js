@@ -10,12 +10,15 @@ import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
 import { took } from "../../src/node/server/http/page/assets/text.js";
 import { accessible, browser, close, open } from "./browser.js";
+import { DEVICE, TOKEN, address, headline, pages, showView } from "./cluster.js";
+import { dialogScenarios } from "./dialogs.js";
 import { NASTY, serve, withNastyNames, withPartitions } from "./documents.js";
+import { panelScenarios } from "./panels.js";
+import { viewScenarios } from "./views.js";
 
 /** @typedef {import("playwright-core").Page} Page */
 
-const pages = (process.env.PAGES ?? "").split(",");
-const { TOKEN = "", DEVICE = "", PICTURES } = process.env;
+const { PICTURES } = process.env;
 const answers = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
 /**
@@ -46,21 +49,6 @@ async function tabTo(page, selector) {
     await page.keyboard.press("Tab");
   }
 }
-
-/** @param {Page} page */
-const headline = (page) => page.getByRole("heading", { level: 1 });
-
-/**
- * @param {number} node
- * @param {string} place
- */
-const address = (node, place = "") => `${pages[node]}/${place}`;
-
-/**
- * @param {Page} page
- * @param {string} name
- */
-const showView = (page, name) => page.getByRole("navigation").getByRole("link", { name }).click();
 
 /** @type {[string, () => Promise<void>][]} */
 const scenarios = [
@@ -137,6 +125,8 @@ const scenarios = [
       await close(page);
     },
   ],
+  ...viewScenarios,
+  ...panelScenarios,
   [
     "a device shows its increase and its alarm events, and can be forgotten",
     async () => {
@@ -158,8 +148,11 @@ const scenarios = [
       await dialog.getByLabel("Your token").fill(TOKEN);
       await dialog.getByLabel("To confirm").fill(DEVICE);
       await dialog.getByRole("button", { name: "Forget" }).click();
+      await dialog.getByText(/op-\d+: done/).waitFor();
       await dialog.getByRole("button", { name: "Close" }).click();
       await events.getByText("forgotten").waitFor();
+      await page.getByText("This device has no open alarm.").waitFor();
+      await page.getByText("You have forgotten this device.").waitFor();
       await page.goBack();
       await page.getByText("No open alarm matches.").waitFor();
       await close(page);
@@ -177,7 +170,7 @@ const scenarios = [
       await dialog.getByLabel("Your token").fill(TOKEN);
       await dialog.getByLabel("To confirm").fill("0");
       await dialog.getByText("The same as a command").click();
-      await dialog.getByText("hotspare switchover 0 --reason 'a test'").waitFor();
+      await dialog.getByText(/hotspare switchover 0 --to hotspare-\d --reason 'a test'/).waitFor();
       await picture(dialog, "switchover");
       await accessible(page, "a dialog");
       await dialog.getByLabel("To confirm").fill("1");
@@ -281,7 +274,7 @@ const scenarios = [
         await dialog.getByLabel("To confirm").fill("plant");
         if (name === "Pause") await dialog.getByLabel("Your token").fill(TOKEN);
         await dialog.getByRole("button", { name }).click();
-        await dialog.getByText(": done").waitFor();
+        await dialog.getByText(/op-\d+: done/).waitFor();
         await dialog.getByRole("button", { name: "Close" }).click();
         await headline(page)
           .getByText(seen ?? "")
@@ -290,6 +283,7 @@ const scenarios = [
       await close(page);
     },
   ],
+  ...dialogScenarios,
   [
     "a thousand partitions, the one without an active first",
     async () => {
@@ -402,15 +396,24 @@ const scenarios = [
       const page = await open();
       const detail = "fail: kill: 0 of 1 within 250 ms; median 255 ms, longest 255 ms";
       const operations = [
-        { id: "op-7", kind: "drill", scenarios: ["kill"], by: "alice", at: new Date(), state: "failed", detail },
+        {
+          id: "op-7",
+          kind: "drill",
+          scenarios: ["kill"],
+          by: "alice",
+          at: new Date(),
+          state: "failed",
+          detail,
+          steps: [],
+        },
       ];
-      await page.route(/v1\/operations$/, (route) => route.fulfill({ json: { operations } }));
+      await page.route(/kind=drill/, (route) => route.fulfill({ json: { operations, complete_since: {} } }));
       /** @type {Promise<import("playwright-core").Route>} */
-      const held = new Promise((hold) => page.route(/history\?limit/, hold, { times: 1 }));
+      const held = new Promise((hold) => page.route(/history\?limit.*before/, hold, { times: 1 }));
       await page.goto(address(0, "#view=history"));
       await page.locator("#change").getByText("Loading the history").waitFor();
       await (await held).continue();
-      await page.getByRole("table", { name: "History" }).waitFor();
+      await page.getByRole("table", { name: "Changes of active" }).waitFor();
       assert.match(await page.getByRole("table", { name: "Drills" }).innerText(), /kill.*alice.*fail.*0 of 1 within/s);
       await accessible(page, "with a drill");
       await close(page);
@@ -422,7 +425,7 @@ const scenarios = [
       const page = await open();
       const detail = `window 14:00 of ${NASTY} is gone; `.repeat(10);
       const incidents = [{ at: new Date(), node: "hotspare-1", partition: 2, kind: "outputs_lost", detail }];
-      await page.route(/kind=incident/, (route) => route.fulfill({ json: { events: [], incidents } }));
+      await page.route(/kind=incident/, (route) => route.fulfill({ json: { incidents, complete_since: {} } }));
       await page.goto(address(0, "#view=history"));
       const table = page.getByRole("table", { name: "Incidents" });
       await table.getByText("window 14:00 of <img").waitFor();
@@ -465,18 +468,36 @@ const scenarios = [
     "when its own node dies, the page goes on at another and keeps its place and its token",
     async () => {
       const page = await open();
-      await page.route("**/v1/status", (route) =>
-        route.request().headers().authorization === `Bearer ${TOKEN}`
-          ? route.continue()
-          : route.fulfill({ status: 401, json: {} }),
-      );
+      const demandToken = () =>
+        page.route("**/v1/status", (route) =>
+          route.request().headers().authorization === `Bearer ${TOKEN}`
+            ? route.continue()
+            : route.fulfill({ status: 401, json: {} }),
+        );
+      await demandToken();
+      // The node has not heard its peers when the page is loaded.
+      const headers = { "content-type": "text/html", "content-security-policy": "default-src 'none'" };
+      await page.route("**/peers.html", (route) => route.fulfill({ headers, body: "<title>peers</title>" }), {
+        times: 1,
+      });
+      const status = await (await page.request.get(address(0, "v1/status"))).json();
+      const alone = { ...status, nodes: status.nodes.slice(0, 1) };
       /** @type {string[]} */
       const visited = [];
       page.on("framenavigated", (frame) => visited.push(frame.url()));
       await page.goto(address(0, "#partitions=hotspare-1"));
+      await page.getByRole("button", { name: "Show the status" }).waitFor();
+      await serve(page, alone);
       await page.getByLabel("Your token").fill(TOKEN);
+      const loaded = page.waitForResponse("**/peers.html");
       await page.getByRole("button", { name: "Show the status" }).click();
       await headline(page).getByText("Healthy").waitFor();
+      await loaded;
+      // It now hears them.
+      const reloaded = page.waitForResponse("**/peers.html");
+      await page.unrouteAll();
+      await demandToken();
+      await (await reloaded).finished();
       // The page stays until another node's icon loads. Otherwise a slow browser could miss the headline.
       await page.route("**/icon.svg", (route) => route.abort());
       await harness("kill 0");

@@ -1,5 +1,6 @@
 //! Checks an operation before it starts.
 
+use hotspare_types::units::Timespan;
 use hotspare_types::{Epoch, NodeId, PartitionId, Slot};
 
 use self::moves::MoveCheck;
@@ -94,7 +95,7 @@ pub fn preflight(survey: &Survey<'_>, state: &State, kind: &OperationKind) -> Re
         OperationKind::Pause { partition, for_ms } => {
             check_partition(state, *partition)?;
             if (1..=PAUSE_MS_MAX).contains(for_ms) {
-                return allowed(format!("no automatic changes for {} s", for_ms / 1000));
+                return allowed(format!("no automatic changes for {}", Timespan::from_ms(*for_ms)));
             }
             refused(format!(
                 "a pause of {for_ms} ms is not allowed: it must be above 0 and at most {PAUSE_MS_MAX} ms (24h)"

@@ -12,8 +12,9 @@ use super::error::HttpError;
 const HTML: &str = include_str!("page/assets/index.html");
 
 /// The files served under `/assets/`.
-const ASSETS: [(&str, &str); 23] = [
+const ASSETS: [(&str, &str); 28] = [
     ("actions.js", include_str!("page/assets/actions.js")),
+    ("action-request.js", include_str!("page/assets/action-request.js")),
     ("alarms.js", include_str!("page/assets/alarms.js")),
     ("alarm-events.js", include_str!("page/assets/alarm-events.js")),
     ("api.js", include_str!("page/assets/api.js")),
@@ -30,10 +31,14 @@ const ASSETS: [(&str, &str); 23] = [
     ("nodes.js", include_str!("page/assets/nodes.js")),
     ("outages.js", include_str!("page/assets/outages.js")),
     ("page.js", include_str!("page/assets/page.js")),
+    ("panel.js", include_str!("page/assets/panel.js")),
     ("partitions.js", include_str!("page/assets/partitions.js")),
+    ("peers.js", include_str!("page/assets/peers.js")),
     ("place.js", include_str!("page/assets/place.js")),
     ("pointer.js", include_str!("page/assets/pointer.js")),
     ("readings.js", include_str!("page/assets/readings.js")),
+    ("session.js", include_str!("page/assets/session.js")),
+    ("sign.js", include_str!("page/assets/sign.js")),
     ("style.css", include_str!("page/assets/style.css")),
     ("text.js", include_str!("page/assets/text.js")),
 ];
@@ -43,21 +48,30 @@ pub(super) fn is_page_path(path: &str) -> bool {
     path == "/" || path.starts_with("/assets/")
 }
 
-pub(super) async fn page(State(shared): State<Arc<Shared>>) -> Response {
-    let view = shared.source.view();
-    let addresses = view.nodes.iter().filter_map(|node| node.report.as_ref()?.http_address.as_deref());
-    let headers =
-        [(header::CONTENT_SECURITY_POLICY, policy(addresses)), (header::REFERRER_POLICY, "no-referrer".into())];
-    (headers, Html(HTML)).into_response()
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; frame-src 'self'; \
+    base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
+
+pub(super) async fn page() -> Response {
+    html(POLICY, HTML)
 }
 
-/// Builds the Content-Security-Policy. When this node fails, the page loads an image to find a node that responds, and hands its
-/// token over.
-fn policy<'a>(addresses: impl Iterator<Item = &'a str>) -> String {
+/// An empty document that may reach the other nodes. When this node fails, the page uses it to find a node that responds, and to
+/// hand its token over. A policy is fixed once it is loaded, so the page loads this frame again when it learns of another node.
+fn peers_frame(shared: &Shared) -> Response {
+    let view = shared.source.view();
+    let addresses = view.nodes.iter().filter_map(|node| node.report.as_ref()?.http_address.as_deref());
+    html(&peers_policy(addresses), "<!doctype html><title>peers</title>")
+}
+
+fn html(policy: &str, text: &'static str) -> Response {
+    ([(header::CONTENT_SECURITY_POLICY, policy), (header::REFERRER_POLICY, "no-referrer")], Html(text)).into_response()
+}
+
+fn peers_policy<'a>(addresses: impl Iterator<Item = &'a str>) -> String {
     let others: String = addresses.filter_map(origin).map(|origin| format!(" {origin}")).collect();
     format!(
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'{others}; connect-src 'self'{others}; base-uri 'none'; \
-         form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+        "default-src 'none'; img-src 'self'{others}; connect-src 'self'{others}; base-uri 'none'; form-action 'none'; \
+         frame-ancestors 'self'"
     )
 }
 
@@ -71,7 +85,10 @@ fn origin(address: &str) -> Option<String> {
     fits.then(|| format!("{scheme}://{authority}"))
 }
 
-pub(super) async fn asset(Path(name): Path<String>) -> Result<Response, HttpError> {
+pub(super) async fn asset(State(shared): State<Arc<Shared>>, Path(name): Path<String>) -> Result<Response, HttpError> {
+    if name == "peers.html" {
+        return Ok(peers_frame(&shared));
+    }
     let found = ASSETS.iter().find(|(known, _)| *known == name);
     let (_, text) = found.ok_or_else(|| HttpError::not_found(format!("there is nothing at /assets/{name}")))?;
     let kind = match name.rsplit('.').next() {
@@ -103,7 +120,7 @@ mod tests {
     fn the_policy_names_other_nodes_and_nothing_that_would_widen_it() {
         let addresses =
             ["http://a-1.plant:7401/", "https://10.0.0.1:7401", "http://[::1]:7401", "http://x;script-src *", "a:7401"];
-        let policy = policy(addresses.into_iter());
+        let policy = peers_policy(addresses.into_iter());
         assert!(
             policy.contains("img-src 'self' http://a-1.plant:7401 https://10.0.0.1:7401; connect-src 'self' http://a-1.plant:7401 https://10.0.0.1:7401;"),
             "{policy}"

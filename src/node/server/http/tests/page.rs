@@ -8,7 +8,9 @@ fn the_page_needs_no_token_and_may_load_nothing_but_its_own_files() {
     let page = server.get("/");
     assert!(page.status == 200 && page.head.contains("content-type: text/html"), "{}", page.head);
     assert!(page.head.contains("default-src 'none'; script-src 'self';"), "{}", page.head);
-    assert!(page.head.contains(" http://hotspare-0:7401"), "another node may take over: {}", page.head);
+    let frame = server.get("/assets/peers.html");
+    assert!(frame.head.contains(" http://hotspare-0:7401"), "another node may take over: {}", frame.head);
+    assert!(!page.head.contains("hotspare-0") && !frame.head.contains("script-src"), "{}", frame.head);
     for (asset, kind) in [("page.js", "text/javascript"), ("style.css", "text/css"), ("icon.svg", "image/svg+xml")] {
         let response = server.get(&format!("/assets/{asset}"));
         assert!(response.status == 200 && response.head.contains(kind), "{asset}: {}", response.head);

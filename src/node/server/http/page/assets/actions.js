@@ -1,15 +1,17 @@
 // What operators may ask for: first what would happen, then the same as a command, then the act.
 
-import { Problem, Refused, get, hasToken, post, setToken } from "./api.js";
-import { sign } from "./banner.js";
+import { body, commands, previewPath } from "./action-request.js";
+import { Problem, Refused, get, post, reasonOf } from "./api.js";
 import { byId, draw, h, row, table } from "./dom.js";
+import { framed, panel } from "./panel.js";
 import { keepStill } from "./pointer.js";
-import { shown, took, words } from "./text.js";
+import { session } from "./session.js";
+import { quiet, sign, warning } from "./sign.js";
+import { named, shown, took, words } from "./text.js";
 
 /**
  * @typedef {import("hotspare-api").Preflight} Preflight
  * @typedef {import("hotspare-api").Operation} Operation
- * @typedef {"switchover" | "drain" | "undrain" | "pause" | "resume" | "forget-device"} Name
  */
 
 const TITLES = {
@@ -29,11 +31,16 @@ const EFFECTS = {
   "forget-device": "Use this for a scrapped device. If it sends again, it starts as a new one.",
 };
 const PAUSES = ["15m", "1h", "4h", "24h"];
-/** How soon what was refused is asked for again. */
+/** How soon a preview, or a request without an answer, is repeated. */
 const LOOK_MS = 1000;
+const ATTEMPTS_MAX = 15;
+const SENDING = "Sending…";
 const HEADS = ["Node", "Can it take over?", "Details"];
 
-/** @typedef {{ cluster: string, name: Name, on: string, usualMs: number | null, to: string, lasts: string, reason: string, preflight: Preflight | null, problem: string, isRefused: boolean, operation: Operation | null, sent: string, id: string }} Asked */
+/**
+ * Once a request may have reached the node, `isSent` stays true, and the dialog can no longer be cancelled or changed.
+ * @typedef {import("./action-request.js").Request & { usualMs: number | null, candidates: string[], problem: string, needsToken: boolean, operation: Operation | null, isSent: boolean, progress: string, id: string }} Asked
+ */
 
 /** @type {Asked | null} */
 let asked = null;
@@ -42,101 +49,66 @@ const dialog = () => /** @type {HTMLDialogElement} */ (byId("act"));
 /** Whether somebody is about to act, and must not be led away. */
 export const isActing = () => asked !== null;
 
+let forgotten = "";
+/** Whether this is the last device that was forgotten here. */
+export const wasForgotten = (/** @type {string} */ device) => device === forgotten;
+
 /**
  * Opens the dialog.
  * @param {import("hotspare-api").StatusDoc} status
- * @param {Name} name
- * @param {string | number} on the partition, the slot, or the cluster
+ * @param {Asked["name"]} name
+ * @param {string | number} on the number of a partition, or a slot, device or cluster
  */
 export function act(status, name, on) {
   asked = {
     cluster: status.cluster,
     name,
     on: String(on),
+    isOfPartition: typeof on === "number",
     // For partitions that have had no switchover yet.
     usualMs: status.predicted_ms?.switchover ?? null,
     to: "",
     lasts: "1h",
     reason: "",
-    preflight: null,
+    candidates: [],
     problem: "",
-    isRefused: false,
+    needsToken: !session.changeToken,
     operation: null,
-    sent: "",
+    isSent: false,
+    progress: "",
     id: crypto.randomUUID?.() ?? String(Math.random()),
   };
   show();
   dialog().showModal();
-  look(asked);
-}
-
-/** @param {Asked} act the fields of the request */
-function body({ name, on, to, lasts, reason }) {
-  const fields = {
-    switchover: { partitions: [Number(on)], ...(to && { to }) },
-    drain: { slot: on },
-    undrain: { slot: on },
-    pause: { for: lasts },
-    resume: {},
-    "forget-device": { device: on },
-  }[name];
-  return { ...fields, ...(reason && { reason }) };
 }
 
 /**
- * Asks what would happen, and again while it is refused: a standby may only have to catch up.
+ * A refusal is an answer too.
+ * @param {string} path
+ * @param {AbortSignal} signal
+ * @returns {Promise<Preflight>}
+ */
+async function loadPreview(path, signal) {
+  try {
+    return await get(path, signal);
+  } catch (error) {
+    if (!(error instanceof Problem && [400, 404, 409].includes(error.status))) throw error;
+    return { allowed: false, detail: error.message, partitions: error.body?.partitions ?? [] };
+  }
+}
+
+/**
+ * What would happen. A switchover keeps the first target that the node proposes, so that it cannot turn into another move.
  * @param {Asked} act
  */
-async function look(act) {
-  const asks = /** @type {Record<Name, Record<string, string>>} */ ({
-    switchover: { partition: act.on, ...(act.to && { to: act.to }) },
-    drain: { slot: act.on },
-    undrain: { slot: act.on },
-    pause: { for: act.lasts },
-    resume: {},
-    "forget-device": { device: act.on },
-  })[act.name];
-  const [to, lasts] = [act.to, act.lasts];
-  /** @type {[Preflight | null, string]} */
-  let found = [null, ""];
-  try {
-    found = [await get(`/v1/preflight/${act.name}?${new URLSearchParams(asks)}`), ""];
-  } catch (error) {
-    const problem = error instanceof Error ? error.message : String(error);
-    const partitions = error instanceof Problem ? error.body?.partitions : undefined;
-    found = [partitions ? { allowed: false, detail: problem, partitions } : null, problem];
+function previewOf(act) {
+  const read = () => panel(previewPath(act), { load: loadPreview, everyMs: LOOK_MS });
+  const [move] = (act.name === "switchover" && read().data?.partitions) || [];
+  if (move) {
+    act.to ||= move.to?.slot ?? "";
+    act.candidates = move.candidates.map(({ slot }) => slot);
   }
-  // Somebody may have chosen something else in the meantime, and it may be done already.
-  if (act !== asked || to !== act.to || lasts !== act.lasts || act.sent || act.operation) return;
-  [act.preflight, act.problem] = found;
-  show();
-  if (!act.preflight?.allowed) setTimeout(() => act === asked && look(act), LOOK_MS);
-}
-
-/**
- * A word of a shell.
- * @param {string} text
- */
-const quoted = (text) => (/^[\w./:-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
-
-/** @param {Asked} act */
-function commands(act) {
-  const reason = act.reason
-    ? ` --reason ${quoted(act.reason)}`
-    : act.name === "drain" || act.name === "pause"
-      ? " --reason TEXT"
-      : "";
-  const on = {
-    switchover: ` ${act.on}${act.to && ` --to ${quoted(act.to)}`}`,
-    drain: ` ${quoted(act.on)}`,
-    undrain: ` ${quoted(act.on)}`,
-    pause: ` --for ${act.lasts}`,
-    resume: "",
-    "forget-device": ` ${quoted(act.on)}`,
-  }[act.name];
-  const server = location.origin === "http://127.0.0.1:7401" ? "" : ` --server ${location.origin}`;
-  const curl = `curl -X POST ${location.origin}/v1/${act.name} -H 'Content-Type: application/json' -H ${quoted(`Hotspare-Cluster: ${act.cluster}`)} -H "Authorization: Bearer $TOKEN" -d ${quoted(JSON.stringify(body(act)))}`;
-  return [`hotspare ${act.name}${on}${reason}${server} --cluster ${quoted(act.cluster)} --token-file FILE`, curl];
+  return read();
 }
 
 /**
@@ -147,99 +119,127 @@ function commands(act) {
  * @param {() => Promise<any>} send
  */
 async function insist(act, passing, send) {
-  for (;;) {
+  for (let attempt = 1; ; attempt++) {
     try {
       return await send();
     } catch (error) {
       const isFinal = error instanceof Refused || (error instanceof Problem && !passing.includes(error.status));
-      if (isFinal || act !== asked) throw error;
-      act.sent = `${error instanceof Problem ? shown(error.message) : "No answer"}. Asking again…`;
+      // Only a refusal of the very first request proves that nothing was started. A proxy's error does not.
+      const isRefusal = error instanceof Refused || (error instanceof Problem && error.status < 500);
+      if (isRefusal && attempt === 1 && act.progress === SENDING) act.isSent = false;
+      if (isFinal || attempt === ATTEMPTS_MAX) throw error;
+      act.progress = `Asking again: ${shown(reasonOf(error))}.`;
       show();
       await new Promise((done) => setTimeout(done, LOOK_MS));
+      if (act !== asked) throw error;
     }
   }
 }
+
+/** Text as a reader would copy it from the screen. */
+const asRead = (/** @type {string} */ text) => text.replace(/\s+/g, " ").trim();
 
 /** @param {SubmitEvent} event */
 async function submit(event) {
   event.preventDefault();
   const act = asked;
-  if (!act) return;
+  if (!act || act.isSent) return;
   const fields = new FormData(/** @type {HTMLFormElement} */ (event.target));
-  const token = String(fields.get("token") ?? "");
-  if (token) setToken(token);
-  if (String(fields.get("typed")).trim() !== act.on.trim()) {
+  if (![act.on, shown(act.on)].map(asRead).includes(asRead(String(fields.get("typed"))))) {
     act.problem = `Type ${shown(act.on)} to confirm.`;
     return show();
   }
-  [act.sent, act.problem] = ["Sending…", ""];
+  const token = String(fields.get("token") ?? "").trim() || session.changeToken || session.readToken;
+  [act.isSent, act.progress, act.problem] = [true, SENDING, ""];
   show();
   try {
-    const { operation } = await insist(act, [503], () => post(act.cluster, `/v1/${act.name}`, body(act), act.id));
+    const send = () => post(act.cluster, `/v1/${act.name}`, body(act), act.id, token);
+    const { operation } = await insist(act, [503], send);
+    session.changeToken = token;
     do {
-      act.sent = `${operation} goes on…`;
+      act.progress = `${operation} goes on…`;
+      show();
       // A node that is behind does not know it yet.
       act.operation = await insist(act, [503, 404], () => get(`/v1/operations/${operation}?wait=3s`));
-      show();
     } while (act === asked && act.operation?.state === "running");
+    if (act.operation?.kind === "forget_device" && effects(act.operation).some(({ state }) => state === "done"))
+      forgotten = act.on;
   } catch (error) {
-    act.isRefused = error instanceof Refused;
-    act.problem = error instanceof Error ? error.message : String(error);
+    if (error instanceof Refused && token === session.changeToken) session.changeToken = "";
+    act.needsToken ||= error instanceof Refused;
+    act.operation = null;
+    act.problem = act.isSent
+      ? `The result is not known: ${reasonOf(error)}. Look at the history before you try again.`
+      : reasonOf(error);
   }
-  act.sent = "";
+  act.progress = "";
   show();
-  // The button that was pressed is gone.
-  if (act === asked && act.operation) dialog().querySelector("button")?.focus();
+  // The button that was pressed is gone or was disabled.
+  const next = /** @type {"input"} */ (act.isSent ? "button" : "label:last-of-type input");
+  if (act === asked) dialog().querySelector(next)?.focus();
 }
 
 function show() {
   keepStill(drawDialog);
 }
 
+/**
+ * Draws the dialog again, and closes it if its cluster is no longer shown.
+ * @param {import("hotspare-api").StatusDoc | null} status
+ */
+export function updateDialog(status) {
+  if (asked && asked.cluster !== status?.cluster) {
+    asked = null;
+    dialog().close();
+  }
+  drawDialog();
+}
+
 function drawDialog() {
   const act = asked;
   if (!act) return draw(dialog(), []);
-  const { name, preflight, operation } = act;
-  const target = {
-    switchover: `partition ${act.on}`,
-    drain: shown(act.on),
-    undrain: shown(act.on),
-    pause: "",
-    resume: "",
-    "forget-device": shown(act.on),
-  }[name];
-  const isDone = operation !== null && operation.state !== "running";
-  const close = h("button", { type: "button", onclick: () => dialog().close() }, isDone ? "Close" : "Cancel");
+  const { name, operation, isSent, progress } = act;
+  const target = act.isOfPartition ? `${name === "resume" ? "of " : ""}partition ${act.on}` : named(act.on);
+  const title = act.isOfPartition || !["pause", "resume"].includes(name) ? `${TITLES[name]} ${target}` : TITLES[name];
+  const preview = isSent ? null : previewOf(act);
+  const isEnded = isSent && !progress;
   dialog().onclose = () => {
-    asked = null;
+    if (!dialog().open) asked = null;
     show();
   };
   draw(dialog(), [
     h(
       "form",
       { key: act.id, onsubmit: submit, "aria-labelledby": "act-title" },
-      h("h2", { id: "act-title" }, `${TITLES[name]} ${target}`),
-      h("p", { class: "quiet" }, EFFECTS[name]),
-      isDone
-        ? h("div", null)
-        : h("div", null, options(act), h("div", { class: "preflight", role: "status" }, forecast(act)), questions(act)),
+      h("h2", { id: "act-title" }, title),
+      quiet(EFFECTS[name]),
+      h(
+        "fieldset",
+        { disabled: isSent, hidden: isEnded },
+        options(act),
+        h(
+          "div",
+          { role: "status" },
+          preview && framed(preview, "the preview", (data) => forecast(data, preview.state, act)),
+        ),
+        questions(act),
+      ),
+      h("div", { role: "alert" }, act.problem && h("p", { class: "problem" }, sign("outage"), shown(act.problem))),
       h(
         "div",
-        { role: "alert" },
-        act.problem && !(preflight && !preflight.allowed)
-          ? h("p", { class: "problem" }, sign("outage"), shown(act.problem))
-          : null,
+        { role: "status" },
+        operation && result(operation),
+        progress && h("p", null, `${progress} Closing this dialog does not stop the operation.`),
       ),
-      h("div", { role: "status" }, operation ? result(operation) : act.sent && h("p", null, act.sent)),
       h(
         "footer",
         null,
-        close,
-        !isDone &&
+        h("button", { type: "button", onclick: () => dialog().close() }, isSent ? "Close" : "Cancel"),
+        !isEnded &&
           h(
             "button",
-            { class: "main", disabled: act.sent !== "" || !preflight?.allowed },
-            `${TITLES[name]} ${target}`.trim(),
+            { class: "main", disabled: preview?.state !== "current" || !preview.data?.allowed },
+            act.to ? `${title} to ${shown(act.to)}` : title,
           ),
       ),
     ),
@@ -250,9 +250,7 @@ function drawDialog() {
 function options(act) {
   const choose = (/** @type {"to" | "lasts"} */ field) => (/** @type {Event} */ event) => {
     act[field] = /** @type {HTMLSelectElement} */ (event.target).value;
-    act.preflight = null;
     show();
-    look(act);
   };
   if (act.name === "pause")
     return h(
@@ -266,8 +264,7 @@ function options(act) {
       ),
     );
   if (act.name !== "switchover") return null;
-  const candidates = act.preflight?.partitions[0]?.candidates ?? known.get(act) ?? [];
-  known.set(act, candidates);
+  const slots = [...new Set([act.to, ...act.candidates])].sort();
   return h(
     "label",
     null,
@@ -275,18 +272,18 @@ function options(act) {
     h(
       "select",
       { onchange: choose("to") },
-      h("option", { value: "" }, "the best node"),
-      candidates.map(({ slot }) => h("option", { key: slot, value: slot }, shown(slot))),
+      slots.map((slot) => h("option", { key: slot, value: slot, selected: slot === act.to }, shown(slot) || "–")),
     ),
   );
 }
 
-/** The candidates of the answer before, while the next is awaited. @type {WeakMap<Asked, Preflight["partitions"][number]["candidates"]>} */
-const known = new WeakMap();
-
-/** @param {Asked} act */
-function forecast({ preflight, problem, usualMs }) {
-  if (!preflight) return problem ? null : h("p", { class: "quiet" }, "Asking what would happen…");
+/**
+ * @param {Preflight} preflight
+ * @param {string} state of its panel
+ * @param {Asked} act
+ */
+function forecast(preflight, state, { usualMs }) {
+  if (state !== "current") return [h("p", null, "If the node is down, cancel: the page then moves to another node.")];
   const pauses = preflight.partitions.map((partition) => partition.predicted_ms ?? usualMs).filter((ms) => ms !== null);
   const pause =
     pauses.length > 0 &&
@@ -294,7 +291,7 @@ function forecast({ preflight, problem, usualMs }) {
   return [
     h(
       "p",
-      null,
+      { class: "problem" },
       sign(preflight.allowed ? "ok" : "outage"),
       h(
         "span",
@@ -362,12 +359,12 @@ function questions(act) {
         spellcheck: "false",
       }),
     ),
-    (!hasToken() || act.isRefused) &&
+    act.needsToken &&
       h(
         "label",
         null,
-        `Your token (role ${act.name === "forget-device" ? "admin" : "operate"}; forgotten when you leave this page)`,
-        h("input", { name: "token", type: "password", required: true, autocomplete: "off" }),
+        `Your token (role ${act.name === "forget-device" ? "admin" : "operate"}; ${session.readToken ? "if empty, that of your sign-in" : "forgotten when you leave this page"})`,
+        h("input", { name: "token", type: "password", required: !session.readToken, autocomplete: "off" }),
       ),
     h(
       "details",
@@ -378,10 +375,18 @@ function questions(act) {
   );
 }
 
+/**
+ * The steps, without those of partitions that do not have the device. Every release reports those with this text.
+ * @param {Operation} operation
+ */
+const effects = ({ steps }) => steps.filter((step) => !step.detail?.startsWith("has no device "));
+
 /** @param {Operation} operation */
 function result(operation) {
   const goes = operation.state === "running";
-  const steps = operation.steps.map((step) =>
+  if (operation.kind === "forget_device" && operation.state === "done" && effects(operation).length === 0)
+    return [warning(`Nothing was forgotten: no partition has a device ${named(operation.device)}.`)];
+  const steps = effects(operation).map((step) =>
     h(
       "li",
       null,

@@ -2,52 +2,39 @@
 
 import { get } from "./api.js";
 import { h, row, table } from "./dom.js";
+import { framed, panel } from "./panel.js";
+import { quiet } from "./sign.js";
 import { cellsOf, clock, shown, valuesOf, words } from "./text.js";
+
+/** @typedef {{ events: import("hotspare-api").AlarmDoc[], sinceMs: number, cursor: string, isAtEnd: boolean }} Events */
 
 const HEADS = ["Time", "Alarm", "Metric", "Event", "Value"];
 const SHOWN_MAX = 20;
 const DAY_MS = 86_400_000;
 
-/** @param {string} device */
-const unread = (device) => ({
-  device,
-  events: /** @type {import("hotspare-api").AlarmDoc[]} */ ([]),
-  cursor: "",
-  isAtEnd: false,
-  isFetching: false,
-  problem: "",
-});
-let seen = unread("");
-
 /**
  * Reads the next part of the alarm topic.
- * @param {string} device
+ * @param {string} path
+ * @param {AbortSignal} signal
+ * @param {Events | null} earlier
+ * @returns {Promise<Events>}
  */
-export async function fetchEvents(device) {
-  if (device !== seen.device) seen = unread(device);
-  const own = seen;
-  if (!device || own.isFetching) return;
-  own.isFetching = true;
-  try {
-    const from = own.cursor ? `cursor=${own.cursor}` : `since_ms=${Date.now() - DAY_MS}`;
-    const page = await get(`/v1/alarm-events?${from}&${new URLSearchParams({ device })}`);
-    for (const record of page.records) own.events.push(record.value);
-    Object.assign(own, {
-      events: own.events.slice(-SHOWN_MAX),
-      cursor: page.next,
-      isAtEnd: page.is_at_end,
-      problem: "",
-    });
-  } catch (error) {
-    own.problem = error instanceof Error ? error.message : String(error);
-  }
-  own.isFetching = false;
+async function load(path, signal, earlier) {
+  const sinceMs = earlier?.sinceMs ?? Date.now() - DAY_MS;
+  const page = await get(`${path}&${earlier ? `cursor=${earlier.cursor}` : `since_ms=${sinceMs}`}`, signal);
+  const events = [...(earlier?.events ?? []), ...page.records.map((/** @type {any} */ record) => record.value)];
+  return { events: events.slice(-SHOWN_MAX), sinceMs, cursor: page.next, isAtEnd: page.is_at_end };
 }
 
-/** @returns {import("./dom.js").Drawn[]} */
-export function deviceEvents() {
-  if (!seen.device) return [];
-  const rows = seen.events
+/** @param {string} device */
+export function deviceEvents(device) {
+  const found = panel(`/v1/alarm-events?${new URLSearchParams({ device })}`, { load });
+  return [h("h3", null, "Alarm events"), framed(found, "the alarm events", eventTable)];
+}
+
+/** @param {Events} found */
+function eventTable({ events, sinceMs, isAtEnd }) {
+  const rows = events
     .toReversed()
     .map((event) =>
       row(event.id + event.state, HEADS, [
@@ -58,12 +45,9 @@ export function deviceEvents() {
         valuesOf(event) + cellsOf(event),
       ]),
     );
-  const complete =
-    rows.length > 0 ? "The newest alarm events of the last 24 hours:" : "No alarm event in the last 24 hours.";
-  const text = seen.problem
-    ? `Alarm events may be missing: ${shown(seen.problem)}`
-    : seen.isAtEnd
-      ? complete
-      : "Reading alarm events…";
-  return [h("p", { class: "quiet" }, text), ...(rows.length > 0 ? [table("Recent alarm events", HEADS, rows)] : [])];
+  const complete = rows.length > 0 ? `The newest since ${clock(sinceMs)}:` : `None since ${clock(sinceMs)}.`;
+  return [
+    quiet(isAtEnd ? complete : "Still reading: newer events may follow."),
+    rows.length > 0 && table("Recent alarm events", HEADS, rows),
+  ];
 }

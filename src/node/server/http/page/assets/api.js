@@ -1,5 +1,7 @@
 // Asks the node that served this page.
 
+import { flawOf, session, signOut } from "./session.js";
+
 /** The node wants a token, or a better one. */
 export class Refused extends Error {}
 
@@ -18,25 +20,21 @@ export class Problem extends Error {
 
 /** The result of a query counts as current up to this age. */
 export const FRESH_MS = 5000;
+const TIMEOUT_MS = 10_000;
 
-/** Known for as long as the page is open, and stored nowhere. */
-let token = "";
-
-/** @param {string} text */
-export function setToken(text) {
-  token = text.trim();
-}
-
-export function hasToken() {
-  return token !== "";
+/** @param {unknown} error of a request */
+export function reasonOf(error) {
+  return error instanceof Problem || error instanceof Refused ? error.message : "no answer from the node";
 }
 
 /**
  * The answer to a request; throws where it is none.
  * @param {string} path
- * @param {RequestInit} [options]
+ * @param {string} token
+ * @param {RequestInit} options
  */
-export async function ask(path, options = {}) {
+async function ask(path, token, options) {
+  if (flawOf(token)) throw new Refused(flawOf(token));
   const headers = new Headers(options.headers);
   if (token) headers.set("Authorization", `Bearer ${token}`);
   const answer = await fetch(path, { ...options, headers });
@@ -47,27 +45,60 @@ export async function ask(path, options = {}) {
 }
 
 /**
- * A document; throws if none came within ten seconds.
+ * Asks with the token of the sign-in. A refusal ends the sign-in, whichever request meets it.
  * @param {string} path
+ * @param {RequestInit} options
+ */
+async function read(path, options) {
+  const token = session.readToken;
+  try {
+    return await ask(path, token, options);
+  } catch (error) {
+    const isNews = error instanceof Refused && token === session.readToken && session.refusal === null;
+    // That a token is needed is no mistake of somebody who has not given one yet.
+    if (isNews) signOut(token || error.cause === "auth_not_configured" ? error.message : "");
+    throw error;
+  }
+}
+
+/**
+ * Keeps the token if the node accepts it.
+ * @param {string} token
+ */
+export async function signIn(token) {
+  try {
+    await ask("/v1/status", token, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+    Object.assign(session, { readToken: token, refusal: null });
+  } catch (error) {
+    if (!session.readToken) signOut(reasonOf(error));
+  }
+}
+
+/**
+ * A document; throws if none came in time.
+ * @param {string} path
+ * @param {AbortSignal} [signal]
  * @returns {Promise<any>}
  */
-export async function get(path) {
-  return (await ask(path, { signal: AbortSignal.timeout(10_000) })).json();
+export async function get(path, signal) {
+  const timeout = AbortSignal.timeout(TIMEOUT_MS);
+  return (await read(path, { signal: signal ? AbortSignal.any([signal, timeout]) : timeout })).json();
 }
 
 /**
  * A document from the replicas. If some of them are not up to date, as without Kafka, it has their last known state.
  * @param {string} path with parameters, but without `max_age`
+ * @param {AbortSignal} [signal]
  * @returns {Promise<any>}
  */
-export async function query(path) {
+export async function query(path, signal) {
   try {
-    const answer = await get(`${path}&max_age=${FRESH_MS}ms`);
+    const answer = await get(`${path}&max_age=${FRESH_MS}ms`, signal);
     if (answer.complete) return answer;
   } catch (error) {
     if (!(error instanceof Problem)) throw error;
   }
-  return get(`${path}&max_age=365d`);
+  return get(`${path}&max_age=365d`, signal);
 }
 
 /**
@@ -75,12 +106,13 @@ export async function query(path) {
  * @param {string} path
  * @param {object} body
  * @param {string} id the same request, sent again, is done once
+ * @param {string} token
  * @returns {Promise<any>}
  */
-export async function post(cluster, path, body, id) {
+export async function post(cluster, path, body, id, token) {
   const headers = { "Content-Type": "application/json", "Idempotency-Key": id, "Hotspare-Cluster": cluster };
   return (
-    await ask(path, {
+    await ask(path, token, {
       method: "POST",
       headers,
       body: JSON.stringify(body),
@@ -91,19 +123,15 @@ export async function post(cluster, path, body, id) {
 
 /**
  * Reads `/v1/events` until it ends, or until nothing came for so long.
- * @param {number} after the last event of the history that is known
  * @param {number} silenceMs
  * @param {(kind: string, data: any) => void} take
  */
-export async function events(after, silenceMs, take) {
+export async function events(silenceMs, take) {
   const silence = new AbortController();
   let timer = setTimeout(() => silence.abort(), silenceMs);
   try {
-    const headers = {
-      Accept: "text/event-stream",
-      "Last-Event-ID": String(after),
-    };
-    const answer = await ask("/v1/events?gzip", { headers, signal: silence.signal });
+    const headers = { Accept: "text/event-stream" };
+    const answer = await read("/v1/events?gzip", { headers, signal: silence.signal });
     const reader = answer.body?.pipeThrough(new TextDecoderStream()).getReader();
     let rest = "";
     for (let part = await reader?.read(); part && !part.done; part = await reader?.read()) {
@@ -125,5 +153,6 @@ export async function events(after, silenceMs, take) {
     }
   } finally {
     clearTimeout(timer);
+    silence.abort();
   }
 }

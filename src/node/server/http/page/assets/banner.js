@@ -3,6 +3,8 @@
 import { h } from "./dom.js";
 import { pageAt, silentFor } from "./feed.js";
 import { cause, missedObjective } from "./outages.js";
+import { session } from "./session.js";
+import { sign } from "./sign.js";
 import { counted, sentence, shown, span, took, whole, words } from "./text.js";
 
 /**
@@ -14,40 +16,15 @@ import { counted, sentence, shown, span, took, whole, words } from "./text.js";
 /** Characters of a sentence that is written smaller. */
 const LONG = 90;
 const WORDS = { ok: "Healthy", degraded: "Degraded", outage: "Outage" };
-const SHAPES = {
-  ok: "M7 12.5l3.5 3.5L17 9",
-  degraded: "M12 7v6M12 16.4v.2",
-  outage: "M8 8l8 8M16 8l-8 8",
-  lost: "M12 7v6M12 16.4v.2",
-};
-
-/**
- * A sign whose shape says the same as its colour.
- * @param {keyof typeof SHAPES} state
- */
-export function sign(state) {
-  const frame = {
-    ok: h("circle", { cx: 12, cy: 12, r: 11 }),
-    degraded: h("path", { d: "M12 1.5L23 21.5H1z" }),
-    outage: h("path", { d: "M7.5 1h9L23 7.5v9L16.5 23h-9L1 16.5v-9z" }),
-    lost: h("rect", { x: 2, y: 2, width: 20, height: 20, rx: 4 }),
-  }[state];
-  return h(
-    "svg",
-    { class: `sign ${state}`, viewBox: "0 0 24 24", "aria-hidden": "true" },
-    frame,
-    h("path", { class: "mark", d: SHAPES[state] }),
-  );
-}
 
 /**
  * The state of the whole in a word and a sentence.
  * @param {State} state
- * @returns {{ look: keyof typeof SHAPES, word: string, text: string, more: string }}
+ * @returns {{ look: Parameters<typeof sign>[0], word: string, text: string, more: string }}
  */
 export function verdict(state) {
   const { status } = state;
-  if (state.refused !== null) return { look: "lost", word: "This node wants a token", text: "", more: "" };
+  if (session.refusal !== null) return { look: "lost", word: "This node wants a token", text: "", more: "" };
   if (!status) {
     const silent = silentFor(state);
     return silent
@@ -55,7 +32,7 @@ export function verdict(state) {
           look: "lost",
           word: "No answer",
           text: `for ${span(silent)}`,
-          more: "Is the node running? Ask another one: hotspare status --server URL",
+          more: shown(state.problem) || "Is the node running? Ask another one: hotspare status --server URL",
         }
       : { look: "lost", word: "Asking the node", text: "", more: "" };
   }
@@ -82,13 +59,15 @@ export function verdict(state) {
   const killed = status.predicted_ms?.killed;
   const source = status.predicted_ms?.measured_failovers ? "" : " (built-in times)";
   const predicted = typeof killed === "number" ? `Predicted failover ${(killed / 1000).toFixed(2)} s${source}.` : "";
-  const outlook = status.no_failover ? `${sentence(status.no_failover)}.` : survives + zones + predicted;
+  const outlook = status.no_failover ? `${sentence(status.no_failover, status)}.` : survives + zones + predicted;
   const delay = inputDelay(status) && `, but ${inputDelay(status)} behind the input`;
   return {
     look: status.health,
     word: WORDS[status.health],
     text:
-      worst === undefined ? `${counted(status.partitions.length, "partition")}, all active${delay}` : sentence(worst),
+      worst === undefined
+        ? `${counted(status.partitions.length, "partition")}, all active${delay}`
+        : sentence(worst, status),
     more: status.has_quorum ? outlook : withoutQuorum(status),
   };
 }
@@ -149,7 +128,7 @@ function runbook({ text, runbook_url: url }) {
         "a",
         { href: `/runbooks${new URL(url).hash}`, target: "_blank", rel: "noreferrer" },
         "What to do",
-        h("span", { class: "unseen" }, `: ${sentence(text)}`),
+        h("span", { class: "unseen" }, `: ${shown(text)}`),
       );
 }
 
@@ -284,7 +263,7 @@ function outageTile(status, nowMs) {
   if (!hasQuorum) return tile("Last outage", "?", "nothing is recorded without a quorum", true);
   const last = outages.find((outage) => outage.kind !== "switchover");
   if (!last) return tile("Last outage", "none", "in the history that is kept");
-  const note = `${span(nowMs - Date.parse(last.until))} ago: ${cause(last)}`;
+  const note = `${span(nowMs - Date.parse(last.until))} ago: ${cause(last)}${last.drill ? ", in a drill" : ""}`;
   return tile("Last outage", took(last.duration_ms), note, missedObjective(last, settings) !== null);
 }
 
@@ -299,27 +278,23 @@ export function now(state) {
 /**
  * All problems but the worst, which the banner tells, the notes, a failed drill, and what operators have asked for and goes on.
  * @param {Status} status
- * @param {import("hotspare-api").Operation | undefined} drill the newest
+ * @param {import("./panel.js").Panel<import("hotspare-api").HistoryDoc>} known the drills
  */
-export function others({ findings, notes = [], operations }, drill) {
-  const failure = drill?.detail?.match(/^fail: (.*)/s)?.[1];
-  const drills = failure
-    ? [h("li", null, sign("degraded"), h("span", null, h("b", null, "The last drill has failed. "), shown(failure)))]
-    : [];
-  const problems = findings
-    .slice(1)
-    .map((finding) => h("li", null, sign(finding.health), h("span", null, sentence(finding.text)), runbook(finding)));
-  const risks = notes.map((note) => h("li", null, sign("lost"), h("span", null, sentence(note.text)), runbook(note)));
+export function others(status, known) {
+  const { findings, notes = [], operations } = status;
+  const failure = known.state === "current" && known.data?.operations[0]?.detail?.match(/^fail: (.*)/s)?.[1];
+  /** @type {(look: Parameters<typeof sign>[0], text: import("./dom.js").Piece[], link?: Drawn | null) => Drawn} */
+  const item = (look, text, link) => h("li", null, sign(look), h("span", null, text), link);
+  const drills = failure ? [item("degraded", [h("b", null, "The last drill has failed. "), shown(failure)])] : [];
+  if (known.state === "stale" || known.state === "refused")
+    drills.push(item("lost", ["The result of the last drill is not known."]));
+  const problems = findings.slice(1).map((it) => item(it.health, [sentence(it.text, status)], runbook(it)));
+  const risks = notes.map((note) => item("lost", [sentence(note.text, status)], runbook(note)));
   const acts = operations
     .filter((operation) => operation.state === "running")
     .map(({ id, kind, by, reason, detail }) => {
       const why = [reason, detail].map(shown).filter(Boolean).join("; ");
-      return h(
-        "li",
-        null,
-        sign("lost"),
-        h("span", null, `${id} goes on: ${words(kind)}, asked by ${shown(by)}`, why && `: ${why}`),
-      );
+      return item("lost", [`${id} goes on: ${words(kind)}, asked by ${shown(by)}`, why && `: ${why}`]);
     });
   return [...problems, ...risks, ...drills, ...acts];
 }

@@ -1,8 +1,10 @@
 // "What just happened?": the phases of one change of an active, growing while it goes on, beside what was seen.
 
-import { now, sign } from "./banner.js";
+import { now } from "./banner.js";
 import { h, row, table } from "./dom.js";
-import { cause, missedObjective } from "./outages.js";
+import { cause, missedObjective, pastOf } from "./outages.js";
+import { framed } from "./panel.js";
+import { sign } from "./sign.js";
 import { clock, counted, listed, quantile, shown, span, took, words } from "./text.js";
 
 /**
@@ -29,25 +31,29 @@ export const KINDS = {
   switchover: "Switchover",
 };
 
+/** @param {State} state */
+export function lastChange(state) {
+  const past = pastOf(state);
+  const ongoing = state.status?.ongoing_outage;
+  if (state.chosen === null && ongoing && ongoing.duration_ms >= ONGOING_MIN_MS) return standsStill(state, ongoing);
+  return [framed(past, "the history", (data) => pastChange(state, data))];
+}
+
 /**
  * @param {State} state
- * @param {number | null} chosen the number of a change; null: the newest
+ * @param {import("./outages.js").Past} past
  */
-export function lastChange(state, chosen) {
-  const ongoing = state.status?.ongoing_outage;
-  if (chosen === null && ongoing && ongoing.duration_ms >= ONGOING_MIN_MS) return standsStill(state, ongoing);
-  const changes = [...state.changes.values()].sort((a, b) => b.seq - a.seq);
-  if (!state.hasHistory) return [h("p", { class: "quiet" }, "Loading the history…")];
-  const wanted =
-    changes.find(({ seq }) => seq === chosen) ?? changes.find((other) => !QUIET.includes(other.cause)) ?? changes[0];
-  if (!wanted) return [h("p", { class: "quiet" }, "Nothing has happened yet.")];
-  const outages = state.outages ?? [];
+function pastChange(state, { events: changes, outages }) {
+  const { chosen } = state;
+  const find = (/** @type {number | undefined} */ wanted) => changes.find(({ seq }) => seq === wanted);
+  const wanted = chosen === null ? (changes.find((other) => !QUIET.includes(other.cause)) ?? changes[0]) : find(chosen);
+  if (!wanted) return [h("p", { class: "quiet" }, chosen ? "It is no longer kept." : "Nothing has happened yet.")];
   const outage = outages.find(({ events }) => events.includes(wanted.seq));
   const standstill = outages.find(({ kind }) => kind === "standstill");
   if (chosen === null && standstill && Date.parse(standstill.until) >= Date.parse(wanted.at))
     return stoodStill(state, standstill);
   // An outage lasts as long as its slowest partition.
-  const change = (chosen === null && state.changes.get(outage?.events[0] ?? 0)) || wanted;
+  const change = (chosen === null && find(outage?.events[0])) || wanted;
   const from = shown(change.from?.slot);
   const duration = chosen === null && outage ? outage.duration_ms : (change.pause_ms ?? change.total_ms);
   const missed = missedObjective(outage && { ...outage, duration_ms: duration ?? 0 }, state.status?.settings);
@@ -110,7 +116,12 @@ function standsStill(state, { at, partitions }) {
 
 /** @param {import("hotspare-api").Outage | undefined} outage */
 function caughtUp(outage) {
-  return typeof outage?.caught_up_ms === "number" && ` The input was caught up after ${took(outage.caught_up_ms)}.`;
+  const after = (/** @type {string} */ what, /** @type {number | null | undefined} */ ms) =>
+    typeof ms === "number" ? ` ${what} after ${took(ms)}.` : "";
+  return (
+    after("The input was caught up", outage?.caught_up_ms) +
+    after("The cluster was protected again", outage?.protected_ms)
+  );
 }
 
 /**

@@ -28,12 +28,13 @@ export function consumptionChart(metric, list) {
  * @param {[number, number][]} points
  */
 export function chart(metric, list, points) {
-  const numbers = [...list.flatMap((window) => [window.min, window.max]), ...points.map(([, last]) => last)].filter(
+  const from = Math.min(...list.map((window) => window.window_start_ms));
+  const to = Math.max(...list.map((window) => window.window_end_ms));
+  const inside = points.filter(([ms]) => ms >= from && ms <= to).sort(([a], [b]) => a - b);
+  const numbers = [...list.flatMap((window) => [window.min, window.max]), ...inside.map(([, last]) => last)].filter(
     (number) => number !== null,
   );
   if (numbers.length === 0) return h("p", { class: "quiet" }, "There is nothing to draw.");
-  const from = Math.min(...list.map((window) => window.window_start_ms));
-  const to = Math.max(...list.map((window) => window.window_end_ms));
   const [low, high] = [Math.min(...numbers), Math.max(...numbers)];
   const x = (/** @type {number} */ ms) => (((ms - from) / (to - from)) * WIDTH).toFixed(1);
   const y = (/** @type {number} */ number) =>
@@ -51,7 +52,6 @@ export function chart(metric, list, points) {
         mean !== null && h("path", { class: "mean", d: `M${left} ${mean}H${now}` }),
       ];
     });
-  const inside = points.filter(([ms]) => ms >= from && ms <= to).sort(([a], [b]) => a - b);
   const way = inside.map(([ms, last]) => `${x(ms)} ${y(last)}`).join("L");
   const latest = inside.at(-1);
   const label = `${counted(list.length, "window")} of ${shown(metric)}, from ${value(low)} to ${value(high)}`;

@@ -1,30 +1,29 @@
 // The device table: its counts, and the row of the device that is looked up.
 
-import { get } from "./api.js";
 import { h } from "./dom.js";
-import { place } from "./place.js";
+import { framed, panel } from "./panel.js";
+import { quiet } from "./sign.js";
 import { shown, whole } from "./text.js";
 
-/** @type {import("hotspare-api").RowDoc | null} */
-let seen = null;
-
-/** @param {string} device */
-export async function fetchRow(device) {
-  // The banner reports a table that cannot be read.
-  seen = device ? await get(`/v1/devices/row?${new URLSearchParams({ device })}`).catch(() => null) : null;
-}
-
-/** @param {import("hotspare-api").StatusDoc} status */
-export function deviceRow({ devices }) {
+/**
+ * @param {import("hotspare-api").StatusDoc} status
+ * @param {string} device
+ */
+export function deviceRow({ devices }, device) {
   if (!devices) return [];
   const { rows, counts } = devices;
   const excluded = Object.entries(counts?.excluded ?? {}).map(
     ([rule, count]) => `; ${shown(rule)} excludes ${whole(count)}`,
   );
   const totals = `Device table: ${whole(rows)} listed, ${whole(counts?.missing)} missing, ${whole(counts?.unlisted)} unlisted`;
-  const parts = [h("p", { class: "quiet" }, totals, excluded, ".")];
-  if (seen?.device !== place("device")) return parts;
-  const { cells, defaults, listed } = seen;
+  const counted = quiet(totals, excluded, ".");
+  if (!device) return [counted];
+  const found = panel(`/v1/devices/row?${new URLSearchParams({ device })}`);
+  return [h("h3", null, "Row"), counted, framed(found, "the row", cellList)];
+}
+
+/** @param {import("hotspare-api").RowDoc} row */
+function cellList({ cells, defaults, listed }) {
   const cell = (/** @type {[string, unknown]} */ [name, content]) =>
     h(
       "div",
@@ -32,6 +31,8 @@ export function deviceRow({ devices }) {
       h("dt", null, shown(name), defaults.includes(name) && " (default)"),
       h("dd", null, shown(String(content))),
     );
-  if (!listed) parts.push(h("p", null, "This device is not listed."));
-  return [...parts, h("dl", { class: "rates" }, Object.entries(cells).map(cell))];
+  return [
+    !listed && h("p", null, "This device is not listed."),
+    h("dl", { class: "rates" }, Object.entries(cells).map(cell)),
+  ];
 }

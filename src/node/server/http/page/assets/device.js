@@ -1,16 +1,18 @@
 // The open and the last closed windows of a device.
 
-import { Problem, Refused, get, query } from "./api.js";
-import { sign } from "./banner.js";
+import { wasForgotten } from "./actions.js";
+import { FRESH_MS, get, query } from "./api.js";
 import { chart, consumptionChart } from "./device-chart.js";
-import { byId, draw, h, row, table } from "./dom.js";
-import { keepStill } from "./pointer.js";
-import { clock, counted, listed, shown, span, value, whole } from "./text.js";
+import { h, row, table } from "./dom.js";
+import { SELDOM_MS, framed, panel } from "./panel.js";
+import { warning } from "./sign.js";
+import { clock, counted, listed, named, shown, span, value, whole } from "./text.js";
 
 /**
  * @typedef {import("hotspare-api").WindowDoc} Window
+ * @typedef {{ answer: Open, closed: Window[], isCut: boolean, ageMs: number }} Seen
  * @typedef {import("hotspare-api").WindowsDoc} Windows
- * @typedef {import("./dom.js").Drawn} Drawn
+ * @typedef {Windows & { points: Map<string, Map<number, number>> }} Open with the last readings of each metric
  */
 
 const HEADS = ["Window", "Readings", "Mean", "Least", "Most", "Last"];
@@ -19,139 +21,128 @@ const POINTS = 600;
 /** So many closed windows of a series are drawn before the open ones. */
 const CLOSED = 24;
 
-/**
- * `edge` tells which windows were open when the closed ones were asked for.
- * @type {{ device: string, metric: string, answer: Windows | null, answeredAt: number, closed: Window[], isCut: boolean, edge: string | null, problem: string,
- *   points: Map<string, Map<number, number>> }}
- */
-const seen = {
-  device: "",
-  metric: "",
-  answer: null,
-  answeredAt: 0,
-  closed: [],
-  isCut: false,
-  edge: null,
-  problem: "",
-  points: new Map(),
-};
-
-/**
- * Asks for the device's windows; an empty name ends that.
- * @param {string} device
- * @param {string} metric
- */
-export async function lookUp(device, metric) {
-  if (device !== seen.device || metric !== seen.metric)
-    Object.assign(seen, {
-      device,
-      metric,
-      answer: null,
-      closed: [],
-      edge: null,
-      problem: "",
-      points: new Map(),
-    });
-  if (!device) return;
-  const asked = new URLSearchParams({ device, ...(metric && { metric }) });
-  try {
-    const answer = await query(`/v1/windows?${asked}`);
-    if (device !== seen.device || metric !== seen.metric) return;
-    Object.assign(seen, { answer, answeredAt: performance.now(), problem: "" });
-    for (const window of windows(answer)) remember(window);
-    const edge = windows(answer).map((window) => `${window.metric} ${window.window_start_ms}`);
-    if (String(edge) === seen.edge) return;
-    /** @type {Windows} */
-    const more = await query(`/v1/windows?${asked}&closed=${CLOSED}`);
-    if (device !== seen.device || metric !== seen.metric) return;
-    Object.assign(seen, {
-      edge: String(edge),
-      isCut: !more.complete || more.partitions.some((partition) => partition.closed_is_cut),
-      closed: more.partitions.flatMap((partition) => partition.closed ?? []),
-    });
-  } catch (error) {
-    if (error instanceof Refused) throw error;
-    // That the node does not answer at all, the banner tells.
-    if (error instanceof Problem) seen.problem = error.message;
-  }
-}
+/** The search for closed windows is costly, so it is repeated at most so often, and more rarely if it was cut. */
+const [CLOSED_MIN_MS, CUT_MS] = [2000, 10_000];
 
 /** The page suggests the devices of this many open windows. */
 const SUGGESTED_WINDOWS = 1000;
 /** This many suggestions are also shown as buttons. */
 const EXAMPLES = 6;
 
+/** The suggested device names. They are optional, so they are left out unless they are current. */
+export function suggestions() {
+  const load = async (/** @type {string} */ path, /** @type {AbortSignal} */ signal) => {
+    const names = new Set(windows(await get(path, signal)).map((window) => window.device));
+    return [...names].sort(new Intl.Collator("en", { numeric: true }).compare);
+  };
+  const everyMs = (/** @type {string[]} */ names) => (names.length > 0 ? SELDOM_MS : CLOSED_MIN_MS);
+  const { state, data } = panel(`/v1/windows?limit=${SUGGESTED_WINDOWS}&max_age=1h`, { load, everyMs });
+  return state === "current" && data ? data : [];
+}
+
+/** @param {(device: string) => void} choose */
+export function examples(choose) {
+  const buttons = suggestions()
+    .slice(0, EXAMPLES)
+    .map((name) => h("button", { onclick: () => choose(name) }, named(name)));
+  return buttons.length > 0 ? [h("span", null, "For example"), ...buttons] : [];
+}
+
 /**
- * Fills in the suggested device names. Returns whether there are any.
- * @param {(device: string) => void} choose
+ * A typed name without the spaces at its ends, unless a device has them.
+ * @param {string} typed
  */
-export async function suggestDevices(choose) {
-  // Suggestions are optional, and the banner reports a node that does not respond.
-  const answer = await get(`/v1/windows?limit=${SUGGESTED_WINDOWS}&max_age=1h`).catch(() => null);
-  const names = [...new Set(answer ? windows(answer).map((window) => window.device) : [])];
-  if (names.length === 0) return false;
-  names.sort(new Intl.Collator("en", { numeric: true }).compare);
-  const options = names.map((value) => h("option", { value }));
-  const buttons = names.slice(0, EXAMPLES).map((name) => h("button", { onclick: () => choose(name) }, shown(name)));
-  draw(byId("device-names"), options);
-  keepStill(() => draw(byId("device-examples"), [h("span", null, "For example"), ...buttons]));
-  return true;
+export async function meant(typed) {
+  if (typed === typed.trim()) return typed;
+  const answer = await query(`/v1/windows?${new URLSearchParams({ device: typed, closed: "1" })}`).catch(() => null);
+  return answer && windows(answer).length + closedOf(answer).length > 0 ? typed : typed.trim();
 }
 
 /** @param {Windows} answer */
 const windows = (answer) => answer.partitions.flatMap((partition) => partition.windows);
-
-/** @param {Window} window */
-function remember(window) {
-  if (window.last === null) return;
-  const points = seen.points.get(window.metric) ?? new Map();
-  points.set(window.last_ms, window.last);
-  if (points.size > POINTS) points.delete(points.keys().next().value);
-  seen.points.set(window.metric, points);
-}
+/** @param {Windows} answer */
+const closedOf = (answer) => answer.partitions.flatMap((partition) => partition.closed ?? []);
 
 /**
- * @param {import("hotspare-api").StatusDoc | null} status
- * @returns {Drawn[]}
+ * @param {string} path
+ * @param {AbortSignal} signal
+ * @param {Open | null} earlier
+ * @returns {Promise<Open>}
  */
-export function device(status) {
-  const { answer, problem } = seen;
-  if (!seen.device) return [];
-  if (problem) return [h("p", { role: "alert" }, shown(problem))];
-  if (!answer) return [h("p", { class: "quiet" }, "Asking…")];
-  const found = windows(answer);
-  if (found.length + seen.closed.length === 0) return [h("p", null, notFound(answer))];
-  const metrics = [...new Set([...found, ...seen.closed].map((window) => window.metric))];
-  const figures = metrics.map((metric) => {
-    const list = found.filter((window) => window.metric === metric);
-    return series(metric, list, answer, status ? Date.parse(status.at) : Date.now());
-  });
-  const outdated = answer.partitions.find(
-    (it) => it.windows.length > 0 && status?.outdated_partitions.includes(it.partition),
-  );
-  const warning = `This may be out of date: partition ${outdated?.partition} is not known to process its input.`;
-  return outdated ? [h("p", { class: "problem" }, sign("degraded"), warning), ...figures] : figures;
+async function loadOpen(path, signal, earlier) {
+  const answer = { ...(await query(path, signal)), points: earlier?.points ?? new Map() };
+  for (const window of windows(answer).filter(({ last }) => last !== null)) {
+    const points = answer.points.get(window.metric) ?? new Map();
+    points.set(window.last_ms, window.last);
+    if (points.size > POINTS) points.delete(points.keys().next().value);
+    answer.points.set(window.metric, points);
+  }
+  return answer;
 }
 
 /** @param {Windows} answer */
-function notFound({ complete, missing }) {
-  const name = shown(seen.device) + (seen.metric && ` and ${shown(seen.metric)}`);
-  if (complete)
+const isCut = (answer) => !answer.complete || answer.partitions.some((partition) => partition.closed_is_cut);
+
+/**
+ * With `fill`, windows close without having been open, so the closed ones are asked for again as the next one is due.
+ * @param {Windows} answer
+ */
+function closedEveryMs(answer) {
+  if (isCut(answer)) return CUT_MS;
+  const lengths = [...closedOf(answer), ...windows(answer)].map((it) => it.window_end_ms - it.window_start_ms);
+  return Math.max(CLOSED_MIN_MS, Math.min(SELDOM_MS, ...lengths));
+}
+
+/**
+ * @param {import("hotspare-api").StatusDoc} status
+ * @param {string} device
+ * @param {string} metric
+ */
+export function deviceWindows(status, device, metric) {
+  const path = `/v1/windows?${new URLSearchParams({ device, ...(metric && { metric }) })}`;
+  const open = panel(path, { load: loadOpen });
+  const content = (/** @type {Open} */ answer) => {
+    const found = windows(answer);
+    const version = found.map((window) => [window.metric, window.window_start_ms]);
+    const more = panel(`${path}&closed=${CLOSED}`, { load: query, version, everyMs: closedEveryMs });
+    const closed = more.data ? closedOf(more.data) : [];
+    const seen = { answer, closed, isCut: more.data !== null && isCut(more.data), ageMs: open.ageMs };
+    const metrics = [...new Set([...found, ...closed].map((window) => window.metric))];
+    const own = answer.partitions.filter((it) => it.windows.length > 0);
+    const outdated = own.find((it) => status.outdated_partitions.includes(it.partition));
+    const ageMs = Math.max(...own.map((it) => it.as_of.age_ms));
     return [
-      `There is no open window of ${name}. ${seen.isCut ? "The search for closed ones was cut." : "Is the name right?"} hotspare outputs reads the whole topic.`,
+      framed(more, "the closed windows", () => [metrics.length === 0 && h("p", null, notFound(seen, device, metric))]),
+      !!outdated &&
+        warning(`This may be out of date: partition ${outdated.partition} is not known to process its input.`),
+      ageMs > FRESH_MS && warning(`This is the last known state, up to ${span(ageMs)} old.`),
+      ...metrics.map((metric) => series(metric, seen, Date.parse(status.at))),
     ];
-  return [
-    `This is incomplete: partition ${listed(missing)} did not respond. The others have no open window of ${name}.`,
-  ];
+  };
+  return [h("h3", null, "Windows"), framed(open, "the windows", content)];
+}
+
+/**
+ * @param {Seen} seen
+ * @param {string} device
+ * @param {string} metric
+ */
+function notFound({ answer: { complete, missing }, isCut }, device, metric) {
+  const name = named(device) + (metric && ` and ${named(metric)}`);
+  if (!complete)
+    return `This is incomplete: partition ${listed(missing)} did not respond. The others have no open window of ${name}.`;
+  const cause = wasForgotten(device) ? "You have forgotten this device." : "Is the name right?";
+  return `There is no open window of ${name}. ${isCut ? "The search for closed ones was cut." : cause} hotspare outputs reads the whole topic.`;
 }
 
 /**
  * @param {string} metric
- * @param {Window[]} list
- * @param {Windows} answer
+ * @param {Seen} seen
  * @param {number} nowMs
  */
-function series(metric, list, answer, nowMs) {
+function series(metric, seen, nowMs) {
+  const { answer } = seen;
+  const list = windows(answer).filter((window) => window.metric === metric);
   const of = answer.partitions.find((partition) => partition.windows.includes(/** @type {Window} */ (list[0])))?.as_of;
   const drawn = ofShortest([...seen.closed.filter((window) => window.metric === metric), ...list]);
   const closed = drawn.filter((window) => window.final).length;
@@ -162,7 +153,7 @@ function series(metric, list, answer, nowMs) {
     const left = window.window_end_ms - Math.max(nowMs, window.last_ms);
     return row(`${window.window}${window.window_start_ms}`, heads, [
       [
-        `${clock(window.window_start_ms)} to ${clock(window.window_end_ms)}`,
+        `${window.window ? `${shown(window.window)}: ` : ""}${clock(window.window_start_ms)} to ${clock(window.window_end_ms)}`,
         h("small", null, left > 0 ? `so far; ${span(left)} to go` : "has ended; waits for late readings"),
       ],
       whole(window.count),
@@ -179,15 +170,16 @@ function series(metric, list, answer, nowMs) {
       null,
       h("b", null, shown(metric)),
       `: ${isMeter ? "consumption in " : ""}${counted(drawn.length, "window")}`,
+      drawn[0]?.window && ` (${shown(drawn[0].window)})`,
       of &&
         h(
           "small",
           null,
-          ` partition ${list[0]?.topic ? `${shown(list[0].topic)}-` : ""}${list[0]?.partition}, from the ${shown(of.role)} on ${shown(of.slot)}, ${span(of.age_ms + performance.now() - seen.answeredAt)} old`,
+          ` partition ${list[0]?.topic ? `${shown(list[0].topic)}-` : ""}${list[0]?.partition}, from the ${shown(of.role)} on ${shown(of.slot)}, ${span(of.age_ms + seen.ageMs)} old`,
         ),
     ),
-    seen.isCut && closed < CLOSED && h("p", { class: "problem" }, sign("degraded"), cut),
-    isMeter ? consumptionChart(metric, drawn) : chart(metric, drawn, [...(seen.points.get(metric) ?? [])]),
+    seen.isCut && closed < CLOSED && warning(cut),
+    isMeter ? consumptionChart(metric, drawn) : chart(metric, drawn, [...(answer.points.get(metric) ?? [])]),
     rows.length > 0 ? table(`Open windows of ${shown(metric)}`, heads, rows) : h("p", null, "There is no open window."),
   );
 }

@@ -1,81 +1,120 @@
 // The changes that the cluster remembers.
 
+import { get, reasonOf } from "./api.js";
 import { KINDS } from "./change.js";
 import { h, row, table } from "./dom.js";
-import { cause, outageTable, times } from "./outages.js";
+import { cause, drillTable, outageTable, pastOf, timeCell, times } from "./outages.js";
+import { SELDOM_MS, framed, panel } from "./panel.js";
+import { quiet } from "./sign.js";
 import { clock, counted, shown, took, whole, words } from "./text.js";
 
 /**
  * @typedef {import("./feed.js").State} State
  * @typedef {import("hotspare-api").HistoryEntry} Change
+ * @typedef {import("hotspare-api").HistoryDoc} History
+ * @typedef {import("./dom.js").Drawn} Drawn
+ * @typedef {(Drawn | false)[]} Content
  */
 
 const HEADS = ["Time", "What", "Partition", "From", "To", "Cause", "Result", "Took", ""];
 const INCIDENT_HEADS = ["Time", "Incident", "Partition", "Node", "Description"];
+const OPERATION_HEADS = ["Time", "What", "By", "Why", "Result"];
 const ROWS = 12;
-const all = { shown: false };
+/** The titles of the lists that show all their rows. */
+const expanded = new Set();
 
 /** A drill freezes a process on purpose. */
 const wasNeedless = (/** @type {Change} */ change) => change.false_positive && !change.drill;
 
 /**
- * @param {State} state
+ * The lists of a history, each with the entries that match the filter.
+ * @param {Partial<History>} lists
  * @param {string} filter
  */
-export function found(state, filter) {
-  const text = (/** @type {Change} */ change) =>
-    `${change.kind} ${change.cause} ${cause(change)} ${change.result} ${change.from?.slot ?? ""} ${change.to.slot} ${change.by ?? ""} ${wasNeedless(change) ? "false" : ""} ${change.drill ? "drill" : ""}`.toLowerCase();
-  return [...state.changes.values()]
-    .filter((change) => matches(filter, [change.partition], text(change)))
-    .sort((a, b) => b.seq - a.seq);
-}
-
-/**
- * The incidents that match the filter.
- * @param {State} state
- * @param {string} filter
- */
-function matchingIncidents(state, filter) {
-  return state.incidents.filter(({ partition, kind, node, detail }) =>
-    matches(filter, [partition], `incident ${kind} ${node} ${detail}`),
-  );
-}
-
-/**
- * @param {State} state
- * @param {string} filter
- */
-function matchingOutages(state, filter) {
-  return (state.outages ?? []).filter((it) =>
-    matches(
-      filter,
-      it.partitions,
-      `outage ${it.kind} ${it.cause} ${cause(it)} ${it.node ?? ""} ${it.drill ? "drill" : ""}`,
-    ),
-  );
-}
-
-/**
- * Whether each term of the filter is one of the partitions or occurs in the text.
- * @param {string} filter
- * @param {number[]} partitions
- * @param {string} text
- */
-function matches(filter, partitions, text) {
+function matching({ events = [], incidents = [], outages = [], operations = [], device_changes = [] }, filter) {
+  // Each term must be one of the partitions, or occur in a text.
   const terms = filter.toLowerCase().split(/\s+/).filter(Boolean);
-  return terms.every((term) =>
-    /^\d+$/.test(term) ? partitions.includes(Number(term)) : text.toLowerCase().includes(term),
-  );
+  const has = (/** @type {unknown[]} */ partitions, /** @type {unknown[]} */ ...texts) => {
+    const text = texts.filter(Boolean).join(" ").toLowerCase();
+    return terms.every((term) => (/^\d+$/.test(term) ? partitions.includes(Number(term)) : text.includes(term)));
+  };
+  const about = (/** @type {Change | History["outages"][0]} */ it) => [
+    it.kind,
+    it.cause,
+    cause(it),
+    it.drill && "drill",
+  ];
+  return {
+    events: events.filter((it) =>
+      has([it.partition], ...about(it), it.result, it.from?.slot, it.to.slot, it.by, wasNeedless(it) && "false"),
+    ),
+    incidents: incidents.filter((it) => has([it.partition], "incident", it.kind, it.node, it.detail)),
+    outages: outages.filter((it) => has(it.partitions, "outage", ...about(it), it.node)),
+    operations: operations.filter((it) => {
+      const partitions = [it, ...it.steps].map((part) => "partition" in part && part.partition);
+      return has(partitions, it.id, it.kind, it.summary, it.by, it.reason, it.state, it.changes);
+    }),
+    device_changes: device_changes.filter((it) => has([], tableChange(it), it.by, it.reason, it.examples)),
+  };
 }
+
+/** @param {import("hotspare-api").TableChange} change */
+const tableChange = ({ version, added, changed, removed }) =>
+  `change the device table to version ${version}: ${whole(added)} added, ${whole(changed)} changed, ${whole(removed)} removed`;
 
 /**
  * @param {import("hotspare-api").Incident} incident
  * @param {number} index
  */
 function incidentRow({ at, kind, partition, node, detail }, index) {
-  const time = h("time", { datetime: at, title: at }, clock(at));
-  const description = h("span", { class: "prose" }, shown(detail));
-  return row(index, INCIDENT_HEADS, [time, words(kind), whole(partition), shown(node), description]);
+  return row(index, INCIDENT_HEADS, [timeCell(at), words(kind), whole(partition), shown(node), shown(detail)]);
+}
+
+/** @param {ReturnType<typeof matching>} found */
+function operationRows(found) {
+  const operations = found.operations.map((it) => ({ ...it, details: it.changes ?? [] }));
+  const ofTable = found.device_changes.map((it) => {
+    return { ...it, id: it.version, summary: tableChange(it), details: it.examples, state: "done", detail: null };
+  });
+  const all = [...operations, ...ofTable].sort((a, b) => Date.parse(b.at) - Date.parse(a.at));
+  return all.map(({ id, at, summary, details, by, reason, state, detail }) =>
+    row(id, OPERATION_HEADS, [
+      timeCell(at),
+      [shown(summary), ...details.map((line) => h("small", null, shown(line)))],
+      shown(by),
+      shown(reason) || "–",
+      [state, state !== "done" && h("small", null, shown(detail))],
+    ]),
+  );
+}
+
+/**
+ * Reads every page of a list.
+ * @param {string} path
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<History>}
+ */
+async function allPages(path, signal) {
+  const all = await get(path, signal);
+  while (all.next) {
+    const page = await get(`${path}&${new URLSearchParams({ cursor: all.next })}`, signal);
+    for (const list of ["events", "outages", "incidents", "operations", "device_changes"])
+      all[list] = [...(all[list] ?? []), ...(page[list] ?? [])];
+    all.next = page.next;
+  }
+  return all;
+}
+
+/**
+ * @param {State} state
+ * @param {"operation" | "incident" | "drill"} kind
+ * @param {boolean} isWhole whether to read more than the first rows
+ * @returns {import("./panel.js").Panel<History>}
+ */
+export function listOf({ status }, kind, isWhole) {
+  const version = [status?.applied_index, status?.devices?.version];
+  const source = { load: isWhole ? allPages : get, version, everyMs: SELDOM_MS };
+  return panel(`/v1/history?kind=${kind}&limit=${isWhole ? 100 : ROWS + 1}`, source);
 }
 
 /**
@@ -85,66 +124,98 @@ function incidentRow({ at, kind, partition, node, detail }, index) {
  * @param {() => void} changed
  */
 export function history(state, filter, choose, changed) {
-  if (!state.hasHistory) return [h("p", { class: "quiet" }, "Loading the history…")];
-  const changes = found(state, filter);
-  const rows = changes
-    .slice(0, all.shown ? changes.length : ROWS)
-    .map((change) =>
-      row(change.seq, HEADS, [
-        h("time", { datetime: change.at, title: change.at }, clock(change.at)),
-        KINDS[change.kind],
-        whole(change.partition),
-        shown(change.from?.slot) || "–",
-        shown(change.to.slot),
-        [cause(change), change.drill === true && h("small", null, "drill")],
-        [words(change.result), wasNeedless(change) && h("small", null, "not necessary")],
-        change.total_ms === null ? "–" : took(change.pause_ms ?? change.total_ms),
-        h(
-          "button",
-          { onclick: () => choose(change.seq) },
-          "Phases",
-          h("span", { class: "unseen" }, ` of change ${change.seq}`),
-        ),
-      ]),
-    );
-  const incidents = matchingIncidents(state, filter);
-  const incidentRows = incidents.slice(0, all.shown ? incidents.length : ROWS).map(incidentRow);
-  const outages = matchingOutages(state, filter);
-  const outagesShown = outages.slice(0, all.shown ? outages.length : ROWS);
-  const hidden =
-    changes.length - rows.length + incidents.length - incidentRows.length + outages.length - outagesShown.length;
-  const wrong = changes.filter(wasNeedless).length;
-  const whole_history = filter
-    ? ""
-    : ` (${whole(state.status?.false_positives_total ?? null)} since the cluster began)`;
+  /** @type {<T>(title: string, entries: T[], since: string | null | undefined, draw: (entries: T[]) => Drawn) => Content} */
+  const list = (title, entries, since, draw) => {
+    const isCut = entries.length > ROWS && !expanded.has(title);
+    const showAll = () => (expanded.add(title), changed());
+    return [
+      entries.length > 0
+        ? draw(isCut ? entries.slice(0, ROWS) : entries)
+        : h("p", null, filter ? "None matches." : "None."),
+      isCut && h("button", { onclick: showAll }, `Show all ${title.toLowerCase()}`),
+      !!since && quiet(`Entries from before ${clock(since)} may have been dropped.`),
+    ];
+  };
+  /** @type {(title: string, kind: Parameters<typeof listOf>[1], content: (page: History) => Content) => Drawn[]} */
+  const section = (title, kind, content) => [
+    h("h3", null, title),
+    framed(listOf(state, kind, filter !== "" || expanded.has(title)), `the ${title.toLowerCase()}`, content),
+  ];
+  const past = framed(pastOf(state), "the history", ({ since, ...lists }) => {
+    const { events: changes, outages } = matching(lists, filter);
+    const wrong = changes.filter(wasNeedless).length;
+    const total = filter ? "" : ` (${whole(state.status?.false_positives_total)} since the cluster began)`;
+    const summary = `${times(outages, "failover")}; ${times(outages, "switchover")}; ${counted(wrong, "false positive")}${total}.`;
+    return [
+      h("h3", null, "Outages"),
+      quiet(summary),
+      h("div", null, list("Outages", outages, since, outageTable)),
+      h("h3", null, "Changes of active"),
+      h(
+        "div",
+        null,
+        list("Changes of active", changes, since, (entries) => changeTable(entries, choose)),
+      ),
+    ];
+  });
   return [
-    h(
-      "p",
-      { class: "quiet" },
-      state.status?.has_quorum === false && "This may be out of date: nothing is recorded without a quorum. ",
-      `${times(outages, "failover")}; ${times(outages, "switchover")}; ${counted(wrong, "false positive")}${whole_history}.`,
+    quiet(state.status?.has_quorum === false && "This may be out of date: nothing is recorded without a quorum."),
+    past,
+    ...section("Operations", "operation", (page) => {
+      const since = [page.complete_since.operations, page.complete_since.devices].filter(Boolean).sort().at(-1);
+      return list("Operations", operationRows(matching(page, filter)), since, (rows) =>
+        table("Operations", OPERATION_HEADS, rows),
+      );
+    }),
+    ...section("Incidents", "incident", ({ incidents, complete_since: since }) =>
+      list("Incidents", matching({ incidents }, filter).incidents, since.incidents, (entries) =>
+        table("Incidents", INCIDENT_HEADS, entries.map(incidentRow)),
+      ),
     ),
-    ...(outages.length > 0 ? [outageTable(outagesShown)] : []),
-    changes.length === 0 ? h("p", null, "No change matches.") : table("History", HEADS, rows),
-    ...(incidents.length > 0 ? [table("Incidents", INCIDENT_HEADS, incidentRows)] : []),
-    ...(hidden > 0
-      ? [h("button", { onclick: () => ((all.shown = true), changed()) }, `Show ${whole(hidden)} more`)]
-      : []),
+    ...section("Drills", "drill", ({ operations, complete_since: since }) =>
+      operations.length > 0
+        ? list("Drills", matching({ operations }, filter).operations, since.drills, drillTable)
+        : [h("p", null, "No drill has run. ", h("code", null, "hotspare drill run kill"), " runs one.")],
+    ),
   ];
 }
 
 /**
- * Saves what is found as a file.
- * @param {State} state
+ * @param {Change[]} changes
+ * @param {(seq: number) => void} choose
+ */
+function changeTable(changes, choose) {
+  const rows = changes.map((change) =>
+    row(change.seq, HEADS, [
+      timeCell(change.at),
+      KINDS[change.kind],
+      whole(change.partition),
+      shown(change.from?.slot) || "–",
+      shown(change.to.slot),
+      [cause(change), change.drill === true && h("small", null, "drill")],
+      [words(change.result), wasNeedless(change) && h("small", null, "not necessary")],
+      change.total_ms === null ? "–" : took(change.pause_ms ?? change.total_ms),
+      h(
+        "button",
+        { onclick: () => choose(change.seq) },
+        "Phases",
+        h("span", { class: "unseen" }, ` of change ${change.seq}`),
+      ),
+    ]),
+  );
+  return table("Changes of active", HEADS, rows);
+}
+
+/**
+ * Saves all that matches as a file, as the node has it now. Returns why that has failed, if it has.
+ * @param {string} cluster
  * @param {string} filter
  */
-export function save(state, filter) {
+export async function save(cluster, filter) {
+  const all = await allPages("/v1/history?limit=200").catch(reasonOf);
+  if (typeof all === "string") return `Nothing was saved: ${shown(all)}.`;
   const text = JSON.stringify(
-    {
-      events: found(state, filter),
-      incidents: matchingIncidents(state, filter),
-      outages: matchingOutages(state, filter),
-    },
+    { cluster, filter, complete_since: all.complete_since, ...matching(all, filter) },
     null,
     2,
   );
@@ -153,4 +224,5 @@ export function save(state, filter) {
   link.download = "hotspare-history.json";
   link.click();
   URL.revokeObjectURL(link.href);
+  return "";
 }

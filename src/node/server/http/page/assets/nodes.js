@@ -1,9 +1,9 @@
 // "May I stop this node?", and whether the nodes agree on who is in charge.
 
 import { act } from "./actions.js";
-import { sign } from "./banner.js";
 import { h, row, table } from "./dom.js";
 import { pageAt } from "./feed.js";
+import { sign } from "./sign.js";
 import { counted, listed, sentence, shown, span, took, whole, words } from "./text.js";
 
 /**
@@ -18,7 +18,7 @@ const HEADS = ["Node", "State", "May I stop it?", "Active of", "Standby of", "Be
 export function nodes(status) {
   const rows = status.nodes.map((node) => {
     const notes = [
-      node.zone && shown(node.zone),
+      node.zone && `zone ${shown(node.zone)}`,
       node.voter ? "" : "no vote",
       node.nofailover ? "never takes over" : "",
     ];
@@ -32,7 +32,7 @@ export function nodes(status) {
         h("small", null, notes.filter(Boolean).join(", ")),
       ],
       life(node),
-      mayStop(node),
+      mayStop(node, status),
       whole(node.actives),
       whole(node.standbys),
       node.state !== "live" ? "–" : node.lag_ms === null ? "?" : node.lag_ms < 10 ? "caught up" : took(node.lag_ms),
@@ -60,14 +60,17 @@ function life(node) {
   return [sign(node.state === "unknown" ? "lost" : "outage"), words(node.state), h("small", null, heard)];
 }
 
-/** @param {Node} node */
-function mayStop(node) {
+/**
+ * @param {Node} node
+ * @param {Status} status
+ */
+function mayStop(node, status) {
   if (node.state !== "live") return h("span", { class: "quiet" }, "–");
   if (node.stop_objections === null) return "?";
   if (node.stop_objections.length === 0) return h("b", { class: "yes" }, "Yes");
   const [first, ...others] = node.stop_objections;
   const more = others.length > 0 ? `; and ${counted(others.length, "more reason")}` : "";
-  return [h("b", { class: "no" }, "No"), h("small", null, sentence(first ?? "") + more)];
+  return [h("b", { class: "no" }, "No"), h("small", null, sentence(first ?? "", status) + more)];
 }
 
 const VIEWS = ["Node", "Raft leader it knows", "Partitions it is active of", "Agrees"];

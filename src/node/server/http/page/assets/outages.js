@@ -1,13 +1,17 @@
 // Outages and drills: for how long partitions did not work, and whether that was short enough.
 
+import { get } from "./api.js";
 import { h, row, table } from "./dom.js";
+import { SELDOM_MS, panel } from "./panel.js";
 import { clock, counted, listed, quantile, shown, took, words } from "./text.js";
 
-/** @typedef {import("hotspare-api").Outage} Outage */
+/**
+ * @typedef {import("hotspare-api").Outage} Outage
+ * @typedef {{ events: import("hotspare-api").HistoryEntry[], outages: Outage[], since: string | null }} Past newest first
+ */
 
 const HEADS = ["Time", "Outage", "Cause", "Partition", "Took"];
 const DRILL_HEADS = ["Time", "Scenarios", "By", "Verdict", "Result"];
-const DRILLS_SHOWN = 10;
 
 /** A percentile of fewer samples would be one of the samples by chance. */
 const PERCENTILES = /** @type {[string, number, number][]} */ ([
@@ -36,6 +40,27 @@ const CAUSES = /** @type {Record<string, string>} */ ({
   planned_stop: "a planned stop of the nodes",
   nodes_down: "the nodes were down",
 });
+
+/**
+ * The changes of actives, and the outages that they add up to.
+ * @param {import("./feed.js").State} state
+ * @returns {import("./panel.js").Panel<Past>}
+ */
+export function pastOf(state) {
+  const load = async (/** @type {string} */ path, /** @type {AbortSignal} */ signal) => {
+    // With `before`, a response has nothing but events.
+    const lists = [`before=${Number.MAX_SAFE_INTEGER}`, "kind=outage"].map((list) => get(`${path}&${list}`, signal));
+    const [{ events }, { outages, complete_since: since }] = await Promise.all(lists);
+    /** @type {Past} */
+    const past = { events, outages, since: since?.outages };
+    const pending = past.events.filter((change) => change.result === "pending");
+    state.begun = new Map(pending.map(({ seq }) => [seq, state.begun.get(seq) ?? performance.now()]));
+    state.phases = new Map([...state.phases].filter(([seq]) => state.begun.has(seq) || seq > events[0]?.seq));
+    return past;
+  };
+  const version = [state.updates, state.status?.events_total, state.status?.last_outages];
+  return panel("/v1/history?limit=1000", { load, version, everyMs: SELDOM_MS });
+}
 
 /** @param {{ cause: string }} what an outage or a change */
 export function cause(what) {
@@ -67,11 +92,14 @@ export function times(outages, kind) {
   return samples.length === 0 ? `no ${kind}` : `${counted(samples.length, kind)}: ${figures.join(", ")}`;
 }
 
+/** @param {string} at */
+export const timeCell = (at) => h("time", { datetime: at, title: at }, clock(at));
+
 /** @param {Outage[]} outages */
 export function outageTable(outages) {
   const rows = outages.map((outage) =>
     row(`${outage.at} ${outage.events[0]}`, HEADS, [
-      h("time", { datetime: outage.at, title: outage.at }, clock(outage.at)),
+      timeCell(outage.at),
       [words(outage.kind), outage.drill && h("small", null, "drill")],
       `${outage.node ? `${shown(outage.node)}: ` : ""}${cause(outage)}`,
       listed(outage.partitions),
@@ -85,21 +113,18 @@ export function outageTable(outages) {
   return table("Outages", HEADS, rows);
 }
 
-/** @param {import("hotspare-api").Operation[] | null} operations newest first */
-export function drills(operations) {
-  if (!operations) return [h("p", { class: "quiet" }, "Loading the drills…")];
-  if (operations.length === 0)
-    return [h("p", { class: "quiet" }, "No drill has run. ", h("code", null, "hotspare drill run kill"), " runs one.")];
-  const rows = operations.slice(0, DRILLS_SHOWN).map((drill) => {
+/** @param {import("hotspare-api").OperationEntry[]} operations newest first */
+export function drillTable(operations) {
+  const rows = operations.map((drill) => {
     const failure = drill.detail?.startsWith("fail:") ? "fail" : "unknown";
     const verdict = { running: "running", done: "pass", failed: failure }[drill.state];
     return row(drill.id, DRILL_HEADS, [
-      h("time", { datetime: drill.at, title: drill.at }, clock(drill.at)),
+      timeCell(drill.at),
       drill.kind === "drill" && shown(drill.scenarios.join(", ")),
       shown(drill.by),
       h("b", { class: `verdict ${verdict}` }, verdict),
-      h("span", { class: "prose" }, shown(drill.detail?.replace(`${verdict}: `, ""))),
+      shown(drill.detail?.replace(`${verdict}: `, "")),
     ]);
   });
-  return [table("Drills", DRILL_HEADS, rows)];
+  return table("Drills", DRILL_HEADS, rows);
 }

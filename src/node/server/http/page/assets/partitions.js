@@ -1,8 +1,9 @@
 // "Who is in charge?"
 
 import { act } from "./actions.js";
-import { now, sign } from "./banner.js";
+import { now } from "./banner.js";
 import { h, row, table } from "./dom.js";
+import { sign } from "./sign.js";
 import { counted, sentence, shown, span, took, whole, words } from "./text.js";
 
 /**
@@ -67,8 +68,15 @@ export function partitions(state, filter, changed) {
       ],
       [
         inCharge(partition, now(state)),
-        partition.problem && h("small", null, sentence(partition.problem)),
+        partition.problem && h("small", null, sentence(partition.problem, status)),
         partition.pause && h("small", null, `paused by ${shown(partition.pause.by)}: ${shown(partition.pause.reason)}`),
+        partition.pause &&
+          h(
+            "button",
+            { onclick: () => act(status, "resume", number), disabled: !status.has_quorum },
+            "Resume failovers…",
+            h("span", { class: "unseen" }, ` of partition ${number}`),
+          ),
       ],
       h("ul", { class: "standbys" }, partition.standbys.map(standby)),
       whole(partition.input_lag_records),

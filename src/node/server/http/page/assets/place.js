@@ -5,6 +5,7 @@ const names = /** @type {const} */ ([
   "view",
   "alarm",
   "labels",
+  "after",
   "partitions",
   "history",
   "device",

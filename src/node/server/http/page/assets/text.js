@@ -14,6 +14,14 @@ export function shown(text) {
 }
 
 /**
+ * A name, in quotes if spaces at its ends would not show.
+ * @param {string} name
+ */
+export function named(name) {
+  return name === name.trim() ? shown(name) : `"${shown(name)}"`;
+}
+
+/**
  * `1 partition`, `6 partitions`.
  * @param {number} count
  * @param {string} what
@@ -31,7 +39,7 @@ export function whole(count) {
 }
 
 /**
- * A time that something took: `0.8 ms`, `38 ms`, `1.7 s`, `3 min`.
+ * A time that something took: `0.8 ms`, `38 ms`, `1.7 s`, `3 min 5 s`.
  * @param {number | null | undefined} ms
  */
 export function took(ms) {
@@ -39,7 +47,11 @@ export function took(ms) {
   if (ms < 9.95) return `${ms.toFixed(1)} ms`;
   if (ms < 999.5) return `${Math.round(ms)} ms`;
   if (ms < 9950) return `${(ms / 1000).toFixed(1)} s`;
-  return span(ms);
+  const seconds = Math.round(ms / 1000);
+  if (seconds < 120) return `${seconds} s`;
+  if (seconds < 7200) return `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
+  const minutes = Math.round(seconds / 60);
+  return `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
 }
 
 /**
@@ -67,13 +79,17 @@ export function listed(numbers) {
 }
 
 /**
- * A sentence of the node, with long times in milliseconds and long lists of partitions made readable.
+ * A sentence of the node, with times and long lists of partitions made readable. Names and quoted text stay as they are.
  * @param {string} text
+ * @param {import("hotspare-api").StatusDoc} status
  */
-export function sentence(text) {
-  const readable = shown(text)
-    .replace(/\b(\d{4,}) ms\b/g, (_, ms) => span(Number(ms)))
-    .replace(/\b\d+(, \d+)+\b/g, (list) => listed(list.split(", ")));
+export function sentence(text, { nodes }) {
+  const readable = shown(text).replace(
+    /".*"|\b(\d{4,}) ms\b|\b(\d{4}-\d\d-\d\dT[\d:.]+Z)|\b\d+(, \d+)+\b/g,
+    (all, ms, time, list) => (ms ? span(Number(ms)) : time ? clock(time) : list ? listed(all.split(", ")) : all),
+  );
+  const word = readable.match(/^[a-z]+(?=[,:;]?( |$))/)?.[0];
+  if (!word || nodes.some((node) => node.slot === word)) return readable;
   return readable.charAt(0).toUpperCase() + readable.slice(1);
 }
 
