@@ -1,4 +1,4 @@
-# On a tag, if all tests pass: packages for both processors on the release page, and the image.
+# On a tag, if all tests pass: packages for both processors on the release page, the image and the chart.
 name: release
 on:
   push:
@@ -20,13 +20,38 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: stable
-      - name: The tag matches the version and the changelog
-        run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml && grep -F "## ${GITHUB_REF_NAME#v} " CHANGELOG.md
+      - name: The tag matches the version, the chart and the changelog
+        run: |
+          grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+          grep -Fx "version: ${GITHUB_REF_NAME#v}" deploy/helm/hotspare/Chart.yaml
+          grep -F "## ${GITHUB_REF_NAME#v} " CHANGELOG.md
       # Network namespaces, test disks and package installs need root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ${{ matrix.command }}
 
+  # The code for NEON runs only here.
+  arm64:
+    runs-on: ubuntu-24.04-arm
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v5
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" tests/run quick
+
+  # .ci/run skips this scan if the advisory database is unreachable. A release must not.
+  vulnerabilities:
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v5
+      - run: |
+          . deploy/install-tools
+          . deploy/rust-tools
+          deny=$(rust_tool cargo-deny)
+          "$deny" check advisories
+
   packages:
-    needs: tests
+    needs: [tests, arm64, vulnerabilities]
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
@@ -53,10 +78,10 @@ jobs:
       id-token: write
       attestations: write
       artifact-metadata: write
-    env:
-      IMAGE: ghcr.io/${{ github.repository }}
     steps:
       - uses: actions/checkout@v5
+      # A registry takes only names in lower case.
+      - run: echo "IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_ENV"
       - uses: docker/login-action@v3
         with:
           registry: ghcr.io
@@ -87,3 +112,13 @@ jobs:
           subject-digest: ${{ steps.image.outputs.digest }}
           sbom-path: dist/image.cdx.json
           push-to-registry: true
+      # The published chart runs the published image, unless its values name another.
+      - name: Publish the chart
+        run: |
+          sed -i -e "/^image:/,/^$/ s|^  registry: .*|  registry: ${IMAGE%/*}|" \
+            -e "/^image:/,/^$/ s|^  repository: .*|  repository: ${IMAGE##*/}|" deploy/helm/hotspare/values.yaml
+          helm package deploy/helm/hotspare --destination dist
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          helm push "dist/hotspare-${GITHUB_REF_NAME#v}.tgz" "oci://$IMAGE/charts"
+        env:
+          GH_TOKEN: ${{ github.token }}

@@ -61,7 +61,7 @@ pub use wall_time::WallTime;
 /// only `hotspare upgrade finalize` raises it. Nodes write a level's formats only once the cluster has that level.
 /// Until then a rollback is possible; afterwards older programs refuse to start.
 ///
-/// `docs/reference/earlier-rules.md` says what this level adds, and the changelog says that of the earlier ones.
+/// `docs/reference/earlier-rules.md` says what this level adds.
 pub const FORMAT_LEVEL: u32 = 10;
 /// The level of the previous release, beside which this version can run. A cluster below it is raised to it when it starts.
 pub const PREVIOUS_FORMAT_LEVEL: u32 = FORMAT_LEVEL - 1;
