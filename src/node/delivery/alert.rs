@@ -26,7 +26,7 @@ pub type Labels = BTreeMap<String, String>;
 /// An alert without its times. It is kept as JSON, which takes a fraction of the memory of maps.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Alert {
-    /// They identify the alert in Alertmanager.
+    /// The labels identify the alert in Alertmanager.
     pub(crate) labels: Box<RawValue>,
     annotations: Box<RawValue>,
     #[serde(rename = "generatorURL", skip_serializing_if = "str::is_empty")]

@@ -1,4 +1,4 @@
-//! Alertmanager gets a state, as from Prometheus: the latest of each alarm, again and again.
+//! Sends the latest state of each alarm to Alertmanager, and repeats it regularly, as Prometheus does.
 //!
 //! A restarted Alertmanager that has only the resolved alerts of a group sends an all-clear. So a probe precedes resolved alerts, and
 //! after a restart they wait until every node has had the time to send its firing ones. That wait has a deadline.
@@ -33,7 +33,7 @@ const PROBES_TO_SETTLE: u32 = 4;
 const HOLD_MAX: Duration = Duration::from_secs(20);
 /// After this time, audits begin without their first listing. That leaves the time to send the firing alerts first.
 const LISTING_WAIT_MAX: Duration = Duration::from_secs(15);
-/// One address can stand for many replicas, each with its own start time.
+/// One URL can lead to many Alertmanager replicas, each with its own start time.
 const START_TIMES_MAX: usize = 1_000;
 /// Finding a position visits all alerts, so it is done rarely while none is accepted.
 const POSITION_AGE_MAX: Duration = Duration::from_secs(5);
@@ -43,7 +43,7 @@ struct Partition {
     rounds: Rounds,
     /// When resolved alerts may be sent. `None` until the firing ones can be sent after a restart.
     resolves_from: Option<Instant>,
-    /// How long an all-clear has waited for that.
+    /// How long the resolved alerts have waited for the firing alerts.
     held_for: Duration,
     position: Option<(Position, Instant)>,
 }

@@ -34,7 +34,7 @@ impl Courier {
         Self { outbox, feeds: BTreeMap::new(), feeds_started: 0, commands: Vec::new() }
     }
 
-    /// Call it before each group of responses, and before [`Courier::poll`].
+    /// Keeps one feed for each tenure. Call this before each group of responses, and before [`Courier::poll`].
     pub(crate) fn follow(&mut self, mut tenures: BTreeMap<PartitionId, Tenure>, now: Instant) {
         let mut ended = Vec::new();
         for (id, feed) in &mut self.feeds {

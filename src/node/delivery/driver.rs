@@ -24,7 +24,7 @@ use crate::ports::{Kind, Replicas, Route};
 use crate::position::Position;
 use crate::topic::{self, EventReader, LeaderEpochs, Start};
 
-/// Alerts wait for Alertmanager's status, which only reveals a restart.
+/// Alerts wait at most this long for Alertmanager's status. The status is needed only to detect a restart.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_READ_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -37,17 +37,17 @@ pub(crate) struct Driver {
 
 #[derive(Default)]
 struct OpenFeed {
-    /// `None` while a request has it.
+    /// `None` while a running read owns the reader.
     reader: Option<EventReader>,
     epochs: LeaderEpochs,
 }
 
-/// A response, and the reader that has given it.
+/// A response, and the reader that the request hands back to its feed.
 type Completion = (Response, Option<EventReader>);
 
 struct Requests<'a> {
     driver: &'a Driver,
-    /// The open feeds belong to this address.
+    /// The receiver's URL when the feeds were opened. Positions depend on the URL, so a new URL reopens all feeds.
     address: Address,
     feeds: BTreeMap<FeedId, OpenFeed>,
     running: FuturesUnordered<BoxFuture<'a, Completion>>,
@@ -125,7 +125,7 @@ impl Driver {
         Ok((Opened { position, kafka_cluster_id, imported_from: self.replicas.imported_from(partition) }, reader))
     }
 
-    /// Checks that Alertmanager accepts alerts. Returns its start time, if it reveals that.
+    /// Checks that Alertmanager accepts alerts. Returns Alertmanager's start time, if its status is available.
     async fn probe(&self) -> Result<Option<String>, Failure> {
         self.count(self.route.transport.post_alerts(Vec::new()).await)?;
         Ok(timeout(STATUS_TIMEOUT, self.route.transport.start_time()).await.unwrap_or(None))
@@ -198,7 +198,7 @@ impl<'a> Requests<'a> {
         }
     }
 
-    /// Waits for the first response, and adds those that are ready too.
+    /// Waits up to `timeout` for one response, and returns all responses that are ready by then.
     async fn wait(&mut self, timeout: Duration) -> Vec<Response> {
         let mut next = tokio::select! {
             biased;
@@ -217,7 +217,7 @@ impl<'a> Requests<'a> {
             responses.push(response);
             next = self.running.next().now_or_never().flatten();
         }
-        // Timers and the watch of the files must run during a storm, too.
+        // Yield, so that timers and `files::watch` still run when responses arrive without a pause.
         tokio::task::coop::consume_budget().await;
         responses
     }

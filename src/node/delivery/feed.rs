@@ -13,12 +13,12 @@ use crate::ports::Tenure;
 use crate::position::{Position, SubjectFilter};
 
 const STORE_INTERVAL_MIN: Duration = Duration::from_millis(50);
-/// Kafka deletes offsets that are not committed again.
+/// An unchanged position is stored again at this interval, because Kafka expires a group's old offsets.
 const STORE_INTERVAL_MAX: Duration = Duration::from_mins(1);
 /// An alarm does not wait longer than this for a position that cannot be stored.
 const STORE_AWAITED_FOR: Duration = Duration::from_secs(2);
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Without rules, the topic exists only if there have been some.
+/// A cluster that never had alarm rules has no alarm topic, so a feed without rules retries less often.
 const RETRY_DELAY_WITHOUT_RULES: Duration = Duration::from_secs(5);
 
 enum Stage {
@@ -32,26 +32,26 @@ pub(crate) struct Feed {
     pub(crate) id: FeedId,
     pub(crate) tenure: Tenure,
     pub(crate) lease: Lease,
-    /// Since when the outbox has been asking for open alarms in vain.
+    /// When the outbox first requested a page of open alarms that the replica has not returned yet.
     pub(crate) lacks_page_since: Option<Instant>,
     stage: Stage,
-    /// The records after this node's last known commit. They may be a successor's.
+    /// The records after this node's last known commit. A successor may have written them.
     held: VecDeque<Record>,
     held_since: Instant,
     fetched: Offset,
-    /// `fetched` at the beginning of the running check of the tenure, and of the last successful one.
+    /// The value of `fetched` when the running tenure check began. A successful check copies it to `confirmed_end`.
     checking_end: Offset,
     confirmed_end: Offset,
-    /// The first end of the partition that the reader has reached.
+    /// The partition's end offset when the reader first caught up.
     first_end: Option<Offset>,
     /// The position that was last opened or stored.
     pub(crate) position: Option<Position>,
-    /// Of the last position that Kafka has acknowledged.
+    /// The reordered subjects in the last position that Kafka has acknowledged.
     stored_reordered: SubjectFilter,
-    /// The first attempt since then.
+    /// When the first attempt to store a position began since Kafka's last acknowledgement.
     storing_since: Option<Instant>,
     stored_at: Instant,
-    /// When to look for a new position. `None` while one is being stored.
+    /// When to check whether the position has changed. `None` while a position is being stored.
     store_at: Option<Instant>,
     read_error: Option<String>,
     store_error: Option<String>,
@@ -153,7 +153,8 @@ impl Feed {
         self.store_error = result.err().map(|error| error.to_string());
     }
 
-    /// Whether an event of the subject may pass a refused one. A successor has to know that, to end the subject with its newest event.
+    /// Whether a later event of the subject may overtake a refused event. The stored position must list the subject first,
+    /// so that a successor sends the subject's newest event last.
     pub(crate) fn may_reorder(&self, subject: Key, now: Instant) -> bool {
         let is_in_last = self.position.as_ref().is_some_and(|position| position.progress.reordered.contains(subject));
         let is_overdue = self.storing_since.is_some_and(|since| now - since >= STORE_AWAITED_FOR);
@@ -192,7 +193,7 @@ impl Feed {
             Stage::Idle if self.tenure.alarms_end.is_none() => self.lease.request_check(),
             _ => {}
         }
-        // Before the first commit, the predecessor could pass the same check.
+        // Until this tenure's first commit, the check proves nothing, because the previous active would pass it too.
         if self.tenure.commit_began_at.is_some() && self.lease.begin_check(now) {
             self.checking_end = self.fetched;
             commands.push(Command::Confirm(self.id));

@@ -1,4 +1,4 @@
-//! Has a receiver's files read again and again, apart from its requests. A read can hang for good, as on a dead mount.
+//! Rereads a receiver's URL, secrets and certificates. Requests do not wait for this, because a read can hang on a dead mount.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub(crate) async fn watch(transport: &dyn Transport, files: &Mutex<Files>, node_
     let mut read_timeout = READ_TIMEOUT_MIN;
     loop {
         let result = timeout(read_timeout, transport.read_files()).await;
-        // Each read that hangs keeps a thread, so they get rarer.
+        // Each hanging read blocks a thread, so the timeout doubles to limit the number of such threads.
         read_timeout = if result.is_ok() { READ_TIMEOUT_MIN } else { 2 * read_timeout };
         let result = result.unwrap_or_else(|_| {
             Err("reading the URL, a secret or a certificate hangs. Repair: check the files of [delivery]".to_owned())

@@ -1,4 +1,5 @@
-//! Compares what the actives have committed with what a receiver has accepted. The node runs it, so it needs no working courier.
+//! Compares what the actives have committed with what a receiver has accepted.
+//! This runs outside the courier, so it also detects a stuck courier.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -8,14 +9,14 @@ use hotspare_types::{Epoch, Offset, PartitionId};
 use crate::ports::Tenure;
 
 const SAMPLE_GAP_MIN: Duration = Duration::from_secs(1);
-/// The gap between samples grows with the lag, so that a lag of days needs only a few hundred.
+/// The gap between samples grows with the lag, so that a lag of days needs only a few hundred samples.
 const SAMPLES_PER_LAG: u32 = 16;
 
-/// What a courier last said about a partition.
+/// A courier's last report about a partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Accepted {
     pub(crate) epoch: Epoch,
-    /// Each earlier event is accepted or skipped, or it counts in `due_at`.
+    /// Each event before this offset is accepted, skipped, or covered by `due_at`.
     pub(crate) next: Offset,
     /// Since when the oldest event that the courier holds has been due. The end of a short alarm is due in the future.
     pub(crate) due_at: Option<Instant>,
@@ -60,7 +61,7 @@ pub(crate) struct Lag {
 pub(crate) struct Commits(BTreeMap<PartitionId, VecDeque<(Offset, Instant)>>);
 
 impl Commits {
-    /// Returns the longest wait. `accepted` is known to hold at `as_of`.
+    /// Returns the longest wait. `as_of` is the last time at which `accepted` was known to be current.
     pub(crate) fn lag(
         &mut self,
         tenures: &BTreeMap<PartitionId, Tenure>,

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-/// A commit or a check counts for this long beyond the time that it should take. A response that has waited out a freeze thus proves
-/// nothing. If two in a row are slow, Kafka is slow, which must not stop the delivery.
+/// A commit or a check extends the lease to its start, plus its usual duration, plus this time. So a response that arrives after
+/// a freeze of the node gives no valid lease. Two slow responses in a row raise the usual duration, so a slow Kafka does not stop delivery.
 const LEASE: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
@@ -11,7 +11,7 @@ pub(crate) struct Lease {
     valid_until: Instant,
     /// The latest moment at which the node is known to have had no successor.
     proven_at: Option<Instant>,
-    /// Checks happen on demand. An idle partition causes one a minute, when it stores its position.
+    /// Checks happen on demand. An idle partition needs one check a minute, when it stores its position.
     is_wanted: bool,
     checking_since: Option<Instant>,
     next_check_at: Instant,
@@ -43,7 +43,7 @@ impl Lease {
         now < self.valid_until
     }
 
-    /// Like [`Lease::is_valid`], for a caller that has something to send. Has the lease renewed in time.
+    /// Like [`Lease::is_valid`], for a caller that has something to send. Requests a check before the lease expires.
     pub(crate) fn acquire(&mut self, now: Instant) -> bool {
         if !self.is_valid(now + LEASE / 2) {
             self.request_check();
@@ -64,7 +64,7 @@ impl Lease {
         self.is_wanted = true;
     }
 
-    /// Notes the active's last commit, which may be known already.
+    /// Renews the lease with the active's last commit. A second call for the same commit has no effect.
     pub(crate) fn committed(&mut self, began_at: Instant, now: Instant) {
         let last_took = match self.last_commit {
             Some((last_began_at, _)) if last_began_at == began_at => return,

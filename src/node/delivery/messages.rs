@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::ports::{NoPage, OpenAlarms, PageQuery};
 use crate::position::Position;
 
-/// One pass of a reader over a partition. The number makes sure that a late response does not reach a later tenure.
+/// Identifies a feed. A reopened feed gets a new number, so that it ignores late responses to the old feed's requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FeedId {
     pub(crate) partition: PartitionId,
@@ -26,7 +26,7 @@ pub(crate) struct FeedId {
 pub(crate) enum Stream {
     /// First attempts.
     New,
-    /// The topic again, for the subjects that have had a failure.
+    /// Retries. The events of subjects that have had a failure are read from the topic again.
     Retry,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct Load {
 #[derive(Debug)]
 pub(crate) struct Attempt {
     pub(crate) event: Arc<Event>,
-    /// Set if the event is repeated, because an older one has arrived after it. It tells the repeats apart.
+    /// A unique suffix for the `webhook-id`. Set if the event is sent again because an older event has arrived after it.
     pub(crate) repeat: Option<String>,
     pub(crate) stream: Stream,
     pub(crate) sent_at: Instant,
@@ -64,7 +64,7 @@ pub(crate) struct Opened {
     pub(crate) imported_from: Option<ImportSource>,
 }
 
-/// Each command gets one response, except for the last three.
+/// Each command gets one response, except `Close`, `CountDelivered` and `CountRefused`.
 #[derive(Debug)]
 pub(crate) enum Command {
     /// Starts a reader at this position, or else at the stored one.

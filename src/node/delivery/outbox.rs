@@ -18,7 +18,7 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Call it only when the partition has something to send, because it can cause a request to Kafka.
+    /// Whether the lease is valid. This can cause a request to Kafka, so call it only when there is something to send.
     pub(crate) fn may_send(&mut self, id: FeedId) -> bool {
         self.feeds.get_mut(&id).is_some_and(|feed| feed.lease.acquire(self.now))
     }
@@ -45,7 +45,7 @@ pub(crate) trait Outbox: Send {
     /// Takes the next record of the topic.
     fn read(&mut self, id: FeedId, record: Record, now: Instant);
 
-    /// Takes the response to one of its commands. The feed may have been closed since.
+    /// Handles the response to a command of this outbox. The feed may have been closed since.
     fn handle(&mut self, response: Response, cx: &mut Context<'_>);
 
     /// Issues the commands that are due.
@@ -54,12 +54,12 @@ pub(crate) trait Outbox: Send {
     /// Where a successor has to start. `None` unless the feed is open.
     fn position(&mut self, feed: &Feed, now: Instant) -> Option<Position>;
 
-    /// The first event that has been due since its commit, and that the receiver has not had.
+    /// The offset of the first undelivered event. Parked events and resolved alerts count only in `waiting_since`.
     fn first_undelivered(&self, id: FeedId) -> Option<Offset>;
 
     /// Since when the oldest undelivered event has been due.
     fn waiting_since(&self, id: FeedId) -> Option<Instant>;
 
-    /// The receiver's last failure, while it has an effect.
+    /// The receiver's last failure, as long as that failure still delays delivery.
     fn failure(&self, now: Instant) -> Option<&str>;
 }

@@ -1,4 +1,4 @@
-//! What delivery needs from the node, from Kafka and from a receiver. The simulation replaces the last two.
+//! What delivery needs from the node, from Kafka and from a receiver. The simulation replaces Kafka and the receiver.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub struct Route {
     pub positions: Arc<dyn Positions>,
 }
 
-/// A partition of which this node believes to be the active.
+/// This node's time as the active of a partition. The node may not know yet that it has been replaced.
 #[derive(Clone, Copy, Debug)]
 pub struct Tenure {
     pub epoch: Epoch,
@@ -62,7 +62,7 @@ pub struct OpenAlarms {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoPage {
-    /// The active has yet to read its history, or to replay its input.
+    /// The active is still reading old input, or replaying input after a restore.
     NotDue,
     /// The replica is no longer the active, or the cursor is stale.
     Unavailable,
@@ -72,7 +72,7 @@ pub enum NoPage {
 pub trait Replicas: Send + Sync + 'static {
     fn tenures(&self) -> BTreeMap<PartitionId, Tenure>;
 
-    /// The cluster whose work the partition has repeated after an import.
+    /// The cluster whose backup was imported into this partition.
     fn imported_from(&self, partition: PartitionId) -> Option<ImportSource>;
 
     /// Checks that the changelog has no commit of a successor. This needs Kafka, but no quorum.
@@ -105,15 +105,15 @@ pub trait Positions: Send + Sync {
 
 #[async_trait]
 pub trait Transport: Send + Sync {
-    /// Takes up changed URLs, secrets and certificates. Returns a hash of the URL.
+    /// Reloads the URL, the secrets and the certificates. Returns a hash of the URL.
     async fn read_files(&self) -> Result<u32, String>;
 
-    /// Fails unless the URL still has the hash `address`. Another URL must get its events from its own position on.
+    /// Fails unless the URL still has the hash `address`. A new URL has its own position, and must not get this event.
     async fn post_event(&self, event: Arc<Event>, webhook_id: String, address: u32) -> Result<(), Failure>;
 
     async fn post_alerts(&self, updates: Vec<Update>) -> Result<(), Failure>;
 
-    /// Alertmanager's start time, if it reveals that.
+    /// Alertmanager's start time, if its status is available.
     async fn start_time(&self) -> Option<String>;
 
     /// The firing alerts with these labels, including silenced ones.

@@ -1,4 +1,4 @@
-//! How far a partition's events are delivered. A consumer group for each receiver stores it.
+//! How far a partition's events are delivered. Each receiver has a consumer group that stores this position.
 
 use std::collections::BTreeMap;
 
@@ -34,15 +34,15 @@ pub(crate) struct Position {
     pub(crate) cleared_from: Option<Offset>,
     /// A hash of the webhook's URL.
     pub(crate) address: Option<u32>,
-    /// The address before that one, and its last `next`. A partition can return to it during a rolling restart.
+    /// The previous URL's hash, and its last `next`. During a rolling restart, a partition can move to a node that still has that URL.
     pub(crate) previous: Option<(u32, Offset)>,
-    /// Whether an event may have passed a refused one at that address.
+    /// Whether an event may have overtaken a refused event at the previous URL.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_previous_reordered: bool,
     pub(crate) progress: Progress,
 }
 
-/// The events after [`Position::next`] that a webhook has accepted. Without it, one refused event would make a failover repeat all later ones.
+/// The events after [`Position::next`] that a webhook has accepted. Otherwise a failover would repeat all events after a refused event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Progress {
@@ -51,12 +51,12 @@ pub(crate) struct Progress {
     pub(crate) until_ms: i64,
     /// The rules, subjects and alarms whose events are delivered only up to an earlier offset.
     pub(crate) exceptions: BTreeMap<Key, Offset>,
-    /// The subjects in which an event may have passed a refused one. A successor has to end each with its newest event.
+    /// The subjects in which an event may have overtaken a refused event. A successor must send each subject's newest event last.
     #[serde(skip_serializing_if = "SubjectFilter::is_empty")]
     pub(crate) reordered: SubjectFilter,
 }
 
-/// A Bloom filter, because a list of subjects may not fit. With 400 subjects, it seems to contain 3 % of the others.
+/// A Bloom filter, because a list of subjects may not fit. With 400 subjects, the false positive rate is 3 %.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub(crate) struct SubjectFilter(Vec<u8>);

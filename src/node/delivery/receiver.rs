@@ -37,7 +37,7 @@ pub struct Receiver {
     pub kind: Kind,
     name: String,
     cluster: String,
-    /// With the URL of this instance alone.
+    /// Contains only this instance's URL.
     settings: EndpointSection,
     url_file: PathBuf,
     secret_file: PathBuf,
@@ -133,7 +133,7 @@ impl Receiver {
         Ok(parse(response).map_err(|_| "the response is no list of alerts".to_owned())?)
     }
 
-    /// A proxy may pass only the alerts.
+    /// This request may fail, because a proxy may forward only the requests for alerts.
     fn read_start_time(&self) -> Option<String> {
         #[derive(Deserialize)]
         struct Status {
@@ -153,7 +153,7 @@ impl Receiver {
             let request = http.post(url).content_type("application/json");
             headers.iter().fold(request, |request, (name, value)| request.header(*name, value)).send(body)
         })?;
-        // The status decides. The body is read only so that the connection can be used again.
+        // Only the status code matters. The body is read only so that the connection can be used again.
         response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec().ok();
         Ok(())
     }
@@ -202,7 +202,7 @@ impl Receiver {
         Ok(text.trim().to_owned())
     }
 
-    /// A courier has the files read before its first request, so only a command reads them here.
+    /// Only CLI commands read the files here. A courier has already read them before its first request.
     fn client(&self) -> Result<Arc<Client>, String> {
         let cached = self.client.lock().clone();
         cached.unwrap_or_else(|| {

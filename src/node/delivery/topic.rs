@@ -39,7 +39,7 @@ impl AlarmTopic for Arc<dyn Log> {
     }
 }
 
-/// What decides on the first position of a partition.
+/// The inputs that determine a partition's first position.
 pub(crate) struct Start<'a> {
     pub(crate) route: &'a Route,
     pub(crate) monitor: &'a Monitor,
@@ -63,7 +63,7 @@ impl Start<'_> {
         let found =
             if is_reopened { known } else { route.positions.load(partition).await?.as_ref().map(Position::decode) };
         let mut position = match found.clone() {
-            // The topic has lost its tail. At first, the reader can find out from where, unless it starts before `next`.
+            // The topic was truncated. A reader can find the truncation point itself only if it is new and starts at `next`.
             Some(position)
                 if position.next > stable
                     && (is_reopened || position.read_from() < position.next)
@@ -87,7 +87,7 @@ impl Start<'_> {
             position.set_address(address, start);
         }
         if found.as_ref() != Some(&position) {
-            // Without it, a successor that started later would withhold the end of an alarm that this node has announced.
+            // Store the position now. Otherwise a successor could start later, and skip the end of an alarm that this node has sent.
             route.positions.store(partition, position.encode()).await?;
         }
         Ok(position)
@@ -118,7 +118,7 @@ impl Start<'_> {
     }
 }
 
-/// The leader epoch before each offset from which it differs. It is kept apart from the reader, which is busy most of the time.
+/// The offsets at which the leader epoch changes. They are kept outside the reader, because a running read usually owns the reader.
 #[derive(Default)]
 pub(crate) struct LeaderEpochs(BTreeMap<Offset, Option<i32>>);
 
@@ -217,7 +217,7 @@ pub(crate) async fn load(topic: &dyn AlarmTopic, partition: PartitionId, load: &
         found.next = batch.next.min(load.offsets.end);
         found.error = batch.error;
         if !found.records.is_empty() {
-            // They must not wait while the reader crosses the backlog of another rule.
+            // Return these records now. Otherwise they would wait while the reader skips another rule's backlog.
             break;
         }
     }

@@ -21,7 +21,7 @@ const ENDED_MAX: usize = 10_000;
 pub(super) enum Priority {
     Raised,
     Firing,
-    /// Alerts that were refused go one at a time.
+    /// Each alert that Alertmanager has refused is retried in a request of its own.
     RefusedFiring,
     Resolved,
     RefusedResolved,
@@ -33,7 +33,7 @@ struct Entry {
     /// The offset of the `raised` event and the end of the minimum firing time, if this tenure has read that event.
     raised: Option<(Offset, Instant)>,
     end: Option<End>,
-    /// Whether Alertmanager may have had the alert.
+    /// Whether Alertmanager may have received the alert.
     was_sent: bool,
     /// Whether an audit has found the alarm in the state.
     was_matched: bool,
@@ -337,7 +337,7 @@ impl Alerts {
         !self.unknown.is_empty()
     }
 
-    /// Ends the alerts that are no open alarm. A partial state can only end those that it has had.
+    /// Ends the alerts that match no open alarm. A partial state ends only the alerts whose alarms it once contained.
     pub(super) fn end_audit(&mut self, is_partial: bool, now: Instant) {
         for (id, entry) in std::mem::take(&mut self.unknown) {
             self.unmatched.insert(id);

@@ -1,4 +1,4 @@
-//! Finds the alerts that a lost cluster has left firing. Nobody else would end them.
+//! Finds the alerts that a lost cluster has left firing. No other process would resolve these alerts.
 
 use std::time::{Duration, Instant};
 
@@ -6,22 +6,22 @@ use hotspare_windows::changelog::ImportSource;
 
 use crate::alert::{Listed, ROUNDS_TO_STOP, Source};
 
-/// An alarm on silence is late by less than its wait divided by this.
+/// An alarm on silence is raised late by less than its `silent` duration divided by this number.
 const LATENESS_DIVISOR: u32 = 30;
 
 pub(super) struct LostCluster {
     pub(super) source: Source,
     stopped_after: Duration,
-    /// The newest update among its alerts, and when a listing first showed it. This needs no agreement between clocks.
+    /// The newest update time of the lost cluster's alerts, and when this node first saw that time. The clocks need not agree.
     last_update: Option<(i64, Instant)>,
-    /// When this tenure first knew its open alarms, with the input of the import read.
+    /// When this tenure first had all its open alarms, after the replay of the import.
     pub(super) caught_up_at: Option<Instant>,
-    /// Whether it has alerts that cannot be ended yet.
+    /// Whether the lost cluster has alerts that cannot be resolved yet.
     pub(super) is_watched: bool,
 }
 
 impl LostCluster {
-    /// Returns `None` unless the operator has declared the cluster lost, and its alerts can be told from the `own` ones.
+    /// Returns `None` unless the operator has declared the cluster lost, and its alerts can be distinguished from those of `own`.
     pub(super) fn new(imported: ImportSource, own: &Source, resend_interval: Duration) -> Option<Self> {
         let ImportSource { cluster, kafka_cluster_id, is_lost, .. } = imported;
         let is_other = cluster != own.cluster || kafka_cluster_id != own.kafka_cluster_id;
@@ -34,9 +34,9 @@ impl LostCluster {
         })
     }
 
-    /// Returns the cluster's alerts in a listing, once it has stopped repeating them.
+    /// Returns the lost cluster's alerts in a listing, once that cluster has stopped repeating them.
     ///
-    /// Silence counts anew after a replay. So an alert on silence waits until this cluster would have raised its own.
+    /// A replay restarts the timers for silence. So an alert on silence stays until this cluster has had time to raise its own alarm.
     pub(super) fn abandoned(&mut self, listed: &[Listed], now: Instant) -> Vec<Listed> {
         let alerts = || listed.iter().filter(|alert| self.source.has_sent(alert));
         let newest_ms = alerts().map(Listed::updated_ms).max();

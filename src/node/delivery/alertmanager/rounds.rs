@@ -1,7 +1,7 @@
 //! Sends all alerts of a partition again and again, because Alertmanager forgets them when it restarts.
 //!
-//! Some rounds are audits. They compare with what Alertmanager lists and with the state, and so repair what events cannot: after a
-//! failover, a restore, lost events, or a late request of a replaced active.
+//! Some rounds are audits. An audit compares Alertmanager's alerts with the open alarms in the state. That repairs differences
+//! after a failover, a restore, lost events, or a late request of a replaced active.
 
 use std::time::{Duration, Instant};
 
@@ -86,7 +86,7 @@ impl Rounds {
     }
 
     pub(super) fn take_listing(&mut self, listed: &[Listed], alerts: &mut Alerts, now: Instant) {
-        // The audit may have begun without it.
+        // Ignore a listing that arrives after the audit has begun without a listing.
         if self.lacks_listing() {
             alerts.begin_audit(listed, now);
             self.abandoned = self.lost.as_mut().map(|lost| lost.abandoned(listed, now)).unwrap_or_default();
@@ -122,7 +122,7 @@ impl Rounds {
             self.audit = Audit::Requested;
             cx.request_page(id, PageQuery { rule: None, from, count: PAGE_SIZE });
         }
-        // The check runs beside the pages, because a slow Kafka delays both.
+        // The tenure check runs in parallel with the page requests, because a slow Kafka delays both.
         let is_proven = !alerts.has_unknown() || cx.was_active_at(id, self.listed_at);
         if let Audit::NeedsProof { is_partial } = self.audit
             && is_proven

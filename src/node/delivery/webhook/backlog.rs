@@ -27,7 +27,7 @@ enum Inquiry {
 
 pub(super) struct Backlog {
     pub(super) lanes: BTreeMap<Arc<str>, Lane>,
-    /// The position at which the feed was opened, without what the lanes have taken over.
+    /// The position at which the feed was opened. Its parts are cleared as the lanes take them over.
     inherited: Position,
     history: History,
     inquiry: Inquiry,
@@ -53,7 +53,7 @@ impl Backlog {
         self.newest_ms = self.newest_ms.max(record.timestamp_ms);
         let progress = &self.inherited.progress;
         let is_delivered = progress.covers(&record);
-        // 0.5.0 has stored no filter, but it has named the alarms that were passed.
+        // A position from 0.5.0 has no `reordered` filter, but its exceptions list the overtaken alarms.
         let was_passed = record.offset < progress.until && progress.exceptions.contains_key(&record.event.id);
         let is_reordered = was_passed || progress.reordered.contains(record.event.subject);
         if self.history.includes(&record) {

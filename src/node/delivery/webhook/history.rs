@@ -1,4 +1,5 @@
-//! Holds back the events of a history. At its end, the webhook gets the alarms that are still open.
+//! Holds back the *history*: events from old input, or from before the webhook existed.
+//! When the history ends, the webhook gets the alarms that are still open.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,7 +15,7 @@ pub(super) struct History {
     /// The events before this offset count as history too.
     live_from: Offset,
     cleared_from: Option<Offset>,
-    /// Whether the history repeats the work of another cluster.
+    /// Whether the state was imported, so that another cluster may already have delivered these events.
     is_imported: bool,
     /// The offsets of each rule's events, until the history ends.
     held: BTreeMap<Arc<str>, Range<Offset>>,
@@ -69,7 +70,7 @@ impl History {
         self.includes(record) && !is_open && !self.owes(record)
     }
 
-    /// The events of a history are due from its end.
+    /// Dates a history event to the end of the history, so that the time it was held back does not count as lag.
     pub(super) fn redate(&self, record: &mut Record) {
         if self.includes(record) {
             record.committed_at = self.ended_at;

@@ -23,11 +23,12 @@ pub(super) struct Lane {
     pub(super) retries: Retries,
     /// Set until the webhook has accepted all open alarms that it lacked.
     pub(super) resend: Option<Resend>,
-    /// The last event of the subjects that were parked at once, because a predecessor may have reordered them.
+    /// The offset of the last inherited event.
+    /// Its subject was parked without an attempt, because the previous active may have reordered it.
     last_inherited: Option<Offset>,
     /// Each subject has at most one request in flight.
     in_flight: BTreeMap<Key, (Stream, Record)>,
-    /// The number of its last request.
+    /// The sequence number of this lane's last request.
     pub(super) turn: u64,
 }
 
@@ -80,7 +81,7 @@ impl Lane {
     /// Requests the events that are not in memory.
     pub(super) fn poll(&mut self, id: FeedId, rule: &Arc<str>, cx: &mut Context<'_>) {
         self.load(Stream::New, id, rule, cx);
-        // An inherited subject is retried only when all its events are known, and the first attempts cannot meet them again.
+        // Retry an inherited subject only when all its events are read, and the stream of first attempts has moved past them.
         if let Some(last) = self.last_inherited
             && cx.feeds[&id].is_caught_up()
             && self.next().is_none_or(|next| next > last)
@@ -116,7 +117,7 @@ impl Lane {
             || self.retries.parked.values().any(|subject| subject.open_alarm.is_some())
     }
 
-    /// The index of the stream's next event. Sorts out the events before it that must wait for another pass.
+    /// The index of the stream's next event. Removes the preceding events that must wait for a later retry.
     /// The topic has been read up to `read`.
     pub(super) fn find(&mut self, stream: Stream, read: Offset, now: Instant) -> Option<usize> {
         loop {

@@ -25,9 +25,10 @@ pub(super) struct Resend {
     began_at: Instant,
     stage: Stage,
     events: VecDeque<Arc<Event>>,
-    /// The events wait until the topic is read up to their page's commit, or one could pass the end of the alarm before it.
+    /// The page's events wait until the topic is read up to this offset. Otherwise a `raised` event could overtake the
+    /// `cleared` event of the subject's previous alarm.
     page_end: Offset,
-    /// The alarms that the topic has had meanwhile. A page may be older than their events.
+    /// The alarms with an event in the topic since the resend began. They are skipped, because a page may be older than that event.
     superseded: BTreeSet<Key>,
 }
 

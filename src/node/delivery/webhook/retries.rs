@@ -1,7 +1,8 @@
 //! Retries the events of one rule without keeping them in memory.
 //!
-//! After a failure, the event's subject is *parked*: only the offsets of its events are kept, and other subjects pass it. Each *pass*
-//! reads them from the topic again. A subject stays in the pass for as long as the webhook accepts its oldest event.
+//! After a failure, the event's subject is *parked*: only the offsets of its events are kept, and other subjects overtake it.
+//! Each *pass* of retries reads the parked events from the topic again.
+//! A subject stays in the pass for as long as the webhook accepts its oldest event.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -41,7 +42,7 @@ impl Retries {
         self.backoff = Duration::ZERO;
     }
 
-    /// Takes the events from `start` on.
+    /// Adds a batch that was loaded from the offset `start`.
     pub(super) fn take_batch(&mut self, start: Offset, batch: Batch) {
         // Compaction removes records without an error.
         let is_missing = |offset: &Offset| {
@@ -71,7 +72,7 @@ impl Retries {
         is_given_up
     }
 
-    /// The subject's next event goes first, because a webhook that recovers between a refused event and the next gets them out of order.
+    /// Moves the subject's next event to the front. A delay would give the webhook time to recover, and to accept that event out of order.
     fn follow_up(&mut self, key: Key) {
         let Some(subject) = self.parked.get(&key) else { return };
         if subject.is_done() {

@@ -1,4 +1,4 @@
-//! A queue of one rule's events whose head is in memory. The rest stays in the topic until there is room.
+//! A queue of one rule's events whose head is in memory. The other events stay in the topic until the queue has space.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -13,7 +13,7 @@ pub(super) const RECORDS_MAX: usize = 1_000;
 #[derive(Default)]
 pub(super) struct Scan {
     pub(super) records: VecDeque<Record>,
-    /// The offsets with the events that follow `records`.
+    /// The offset range of the queued events that are not in `records` yet.
     pub(super) unloaded: Option<Range<Offset>>,
     pub(super) is_loading: bool,
 }

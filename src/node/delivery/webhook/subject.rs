@@ -1,7 +1,7 @@
 //! The undelivered events of a subject that has had a failure, and the order in which the webhook gets them.
 //!
-//! The oldest event is offered first. If the webhook keeps refusing it, later events may pass it. If the webhook then accepts
-//! the older event after all, the newest one is repeated.
+//! The oldest event is sent first. If the webhook keeps refusing that event, later events may overtake it. If the webhook then
+//! accepts the older event after all, the newest event is sent again.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use crate::event::{Key, Record};
 use crate::failure::{BACKOFF_MAX, Failure};
 use crate::feed::Feed;
 
-/// With the wait for the next pass, a refused event holds up the next alarm for less than 30 s.
+/// How long a refused event blocks later events. Including the wait for the next retry, that is less than 30 s.
 const ORDER_KEPT_FOR: Duration = Duration::from_secs(20);
 /// A refused event is given up at this age, which outlasts a weekend.
 const AGE_MAX: Duration = Duration::from_hours(72);
@@ -23,7 +23,7 @@ struct Entry {
     offset: Offset,
     id: Key,
     failures: u32,
-    /// The webhook has accepted it before.
+    /// Whether the webhook has already accepted this event once.
     is_repeat: bool,
 }
 
@@ -40,14 +40,14 @@ pub(super) struct Subject {
     pub(super) offer: Option<Offset>,
     /// The newest event, if it comes from the state and so cannot be read again.
     pub(super) open_alarm: Option<Record>,
-    /// Of the oldest event, when it was tried last.
+    /// The commit time of the oldest event, as of the last attempt.
     pub(super) committed_at: Instant,
     refused_since: Option<Instant>,
-    /// The newest event that has passed an older one.
+    /// The newest event that has overtaken an older event.
     ahead: Option<Entry>,
-    /// The last older event that the webhook has accepted since then.
+    /// The last event that the webhook has accepted out of order, after `ahead`.
     late: Option<Entry>,
-    /// A later event for which the webhook was unavailable. The oldest may have used up a rate limit.
+    /// A later event for which the webhook was unavailable. The attempt for the oldest event may have used up a rate limit.
     unanswered: Option<Offset>,
     /// The current pass has begun without the oldest event.
     skips_oldest: bool,
@@ -90,7 +90,7 @@ impl Subject {
         }
     }
 
-    /// The webhook may have got this event while earlier ones waited.
+    /// Records that the webhook may have received this event before earlier events.
     pub(super) fn note_ahead(&mut self, record: &Record) {
         if self.ahead.is_none_or(|ahead| ahead.offset < record.offset) {
             self.ahead = Some(Entry::of(record));
@@ -151,7 +151,7 @@ impl Subject {
             self.refused_since = None;
             self.offer_oldest();
         } else if had_passed {
-            // The first event that passes may only show that the webhook has recovered.
+            // Continue only after the second overtaking event. The first may have succeeded only because the webhook has recovered.
             self.offer = self.next_to_pass().filter(|entry| entry.failures == 0).map(|entry| entry.offset);
         }
     }
@@ -190,7 +190,8 @@ impl Subject {
         false
     }
 
-    /// Events take turns, and those that the webhook cannot have had go first. A `cleared` event never passes its own `raised` event.
+    /// Chooses the event that overtakes next: the one with the fewest failures, preferably one that the webhook cannot have received.
+    /// A `cleared` event never overtakes its own `raised` event.
     fn next_to_pass(&self) -> Option<&Entry> {
         let pairs = self.waiting.iter().zip(self.waiting.iter().skip(1));
         let may_pass = pairs.filter(|(before, entry)| before.id != entry.id).map(|(_, entry)| entry);
@@ -203,15 +204,15 @@ impl Subject {
         !oldest.event.is_raised || self.waiting.iter().skip(1).any(is_end)
     }
 
-    /// Whether an event has passed another, or soon may. The position says so in time for a successor.
+    /// Whether an event has overtaken another, or soon may. The position records this in advance, for a successor.
     pub(super) fn may_be_reordered(&self, now: Instant) -> bool {
         let is_nearly_due = self.refused_since.is_some_and(|since| now - since + BACKOFF_MAX >= ORDER_KEPT_FOR);
         let has_later_alarm = self.waiting.front().zip(self.waiting.back()).is_some_and(|(old, new)| old.id != new.id);
         self.ahead.is_some() || (is_nearly_due && has_later_alarm)
     }
 
-    /// From where a successor has to send: each alarm that was passed, and the rest of the subject. A late event counts as undelivered
-    /// until its repeat is accepted.
+    /// The offsets from which a successor must send: one for each overtaken alarm, and one for the rest of the subject.
+    /// The `late` event counts as undelivered until the webhook has accepted the newest event again.
     pub(super) fn exceptions(&self, subject: Key) -> impl Iterator<Item = (Key, Offset)> {
         let passed = self.ahead.map_or(0, |ahead| self.waiting.partition_point(|entry| entry.offset < ahead.offset));
         let alarms = self.late.iter().chain(self.waiting.range(..passed)).map(|entry| (entry.id, entry.offset));

@@ -9,11 +9,11 @@ use crate::messages::{Attempt, Stream};
 
 /// Limits the rate of retries to a webhook that refuses many events.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(100);
-/// The limit after a quiet time, because nothing shows then what the receiver can take from all nodes at once.
+/// The limit of requests in flight after an idle period. It is low, because all nodes may start to send at once.
 const LIMIT_AT_START: usize = 4;
 const QUIET_MIN: Duration = Duration::from_secs(5);
 
-/// First attempts and retries pause separately, so that an event which always fails delays no new one.
+/// First attempts and retries pause separately, so that an event that always fails does not delay new events.
 struct Class {
     in_flight: usize,
     paused_until: Instant,
@@ -22,7 +22,7 @@ struct Class {
 
 pub(super) struct Throttle {
     limit: usize,
-    /// Responses to earlier requests say nothing about the current limit.
+    /// When the limit last changed. Responses to earlier requests say nothing about the current limit.
     changed_at: Instant,
     /// A slower response shows that requests queue in the receiver, and would soon time out.
     latency_max: Duration,
