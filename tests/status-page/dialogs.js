@@ -111,6 +111,7 @@ export const dialogScenarios = [
       const operations = page.getByRole("table", { name: "Operations" });
       await operations.getByText(/resume.*partition 1/).waitFor();
       assert.match(await operations.innerText(), /resume.*alice\s+a trial.*pause.*alice\s+until 2027.*switch over/s);
+      await operations.getByText("nothing was forgotten").waitFor();
       const download = page.waitForEvent("download");
       await page.getByRole("button", { name: "Save as JSON" }).click();
       const saved = JSON.parse((await (await (await download).createReadStream()).toArray()).join(""));

@@ -4,6 +4,7 @@
 //   PAGES     addresses of the nodes hotspare-0, hotspare-1, …
 //   TOKEN     of an operator
 //   DEVICE    a device with open windows
+//   PART      "panels" for the scenarios of panels.js, which have a cluster of their own
 //   PICTURES  a folder for the pictures of docs/operate/status-page.md; without it none are taken
 
 import assert from "node:assert/strict";
@@ -126,7 +127,6 @@ const scenarios = [
     },
   ],
   ...viewScenarios,
-  ...panelScenarios,
   [
     "a device shows its increase and its alarm events, and can be forgotten",
     async () => {
@@ -151,7 +151,7 @@ const scenarios = [
       await dialog.getByText(/op-\d+: done/).waitFor();
       await dialog.getByRole("button", { name: "Close" }).click();
       await events.getByText("forgotten").waitFor();
-      await page.getByText("This device has no open alarm.").waitFor();
+      await page.getByText("No alarm is open under this name.").waitFor();
       await page.getByText("You have forgotten this device.").waitFor();
       await page.goBack();
       await page.getByText("No open alarm matches.").waitFor();
@@ -527,7 +527,7 @@ const scenarios = [
 
 // A test that hangs must end before the one who waits for it gives up.
 setTimeout(() => assert.fail("the browser took more than nine minutes"), 540_000).unref();
-for (const [name, run] of scenarios) {
+for (const [name, run] of process.env.PART === "panels" ? panelScenarios : scenarios) {
   if (!name.includes(process.argv[2] ?? "")) continue;
   const began = performance.now();
   try {

@@ -187,6 +187,19 @@ export const panelScenarios = [
     },
   ],
   [
+    "a response that cannot be drawn leaves nothing old",
+    async () => {
+      const page = await open();
+      await page.goto(address(0, "#view=history"));
+      await allCurrent(page);
+      await page.route(/kind=operation/, (route) => route.fulfill({ json: { operations: [] } }));
+      await provoke(page, /kind=operation/);
+      await page.locator("#history").getByText("This cannot be shown.").waitFor();
+      assert.equal(await page.locator("#history table").count(), 0);
+      await close(page, /TypeError/);
+    },
+  ],
+  [
     "a list goes stale by itself, and belongs to its view and its cluster",
     async () => {
       const page = await open();

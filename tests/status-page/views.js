@@ -88,7 +88,13 @@ export const viewScenarios = [
     "an earlier change stays in the history, whose filter follows the address",
     async () => {
       const page = await open();
+      // A filter searches every page.
+      await page.route(/limit=500&before/, async (route) => {
+        const url = route.request().url().replace("limit=500", "limit=1");
+        await route.fulfill({ response: await route.fetch({ url }) });
+      });
       await page.goto(address(0, "#view=history&history=initial"));
+      await page.getByRole("button", { name: "Phases" }).nth(2).waitFor();
       await page.getByRole("button", { name: "Phases" }).last().click();
       await page.getByRole("heading", { name: "The change that you chose" }).waitFor();
       await showView(page, "Overview");

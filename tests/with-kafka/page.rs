@@ -58,6 +58,16 @@ impl Drop for Browser {
 
 #[test]
 fn the_page_shows_and_does_what_operators_need() {
+    use_the_page("plant", "all others");
+}
+
+#[test]
+fn the_page_shows_nothing_old_as_current() {
+    use_the_page("plant-b", "panels");
+}
+
+/// Starts a cluster of this name, and runs a part of the browser's scenarios on it.
+fn use_the_page(name: &str, part: &str) {
     let Some(mut node) = node_js("node", "the status page") else { return };
     let Some(chromium) = on_path("chromium") else {
         return hotspare_harness::skip("the status page", "there is no chromium");
@@ -69,7 +79,7 @@ fn the_page_shows_and_does_what_operators_need() {
     let mut cluster = TestCluster::of(Broker::shared(), 3, 3)
         // The browser moves actives, and expects them to stay where it has put them.
         .config(&format!("[auth]\ntokens_file = {tokens:?}\n[replication]\nstandbys = 2\n[planner]\nrebalance = false"))
-        .config("[cluster]\nname = \"plant\"\n[window]\nsize = \"1h\"")
+        .config(&format!("[cluster]\nname = {name:?}\n[window]\nsize = \"1h\""))
         .config("[output.increase]\n[[alarm]]\nname = 'warm'\nraise = 'value > 25'\nonly = 'row.site != \"\"'\nsummary = 'Check the door.'\nlabels.severity = 'critical'\n\
             [[alarm]]\nname = 'low'\nraise = 'latest.value < 19'")
         .config("devices = { key = 'serial', columns = { site = '<b>north' } }")
@@ -91,6 +101,7 @@ fn the_page_shows_and_does_what_operators_need() {
     let pages: Vec<_> = cluster.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
     node.arg("page.js")
         .env("PAGES", pages.join(","))
+        .env("PART", part)
         .env("TOKEN", TOKEN)
         .env("DEVICE", DEVICE)
         .env("CHROMIUM", chromium);

@@ -125,6 +125,7 @@ fn changed_settings_are_shown_and_not_undone_by_accident(run: &dyn Fn(&str) -> S
     assert!(run(round_trip).contains("the same settings"));
     run("until hotspare status | grep -q 'are older than the cluster'; do sleep 0.2; done");
     assert!(run("hotspare config apply --dry-run </dev/null").contains("it would undo that change"));
-    assert!(run("hotspare history --since 1h").contains("  configure  by local  done"));
+    let history = run("hotspare history --since 1h");
+    assert!(history.contains("change setting window.grace: \"5m\" → \"7m\"  by local  done"), "{history}");
     assert!(run("hotspare history --since 2999-01-01").starts_with("no events"));
 }

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
+use hotspare_types::sensors::release::none_forgotten;
 use hotspare_types::units::Timespan;
 use hotspare_types::{InputPosition, PartitionId, Slot, printable};
 
-use super::{Operation, OperationKind, OperationState, PartitionSelector, StepState};
+use super::{Operation, OperationKind, OperationState, PartitionSelector, Step, StepState};
 
 /// A longer list is shown as a count.
 const LISTED_MAX: usize = 5;
@@ -62,11 +63,20 @@ impl Operation {
         printable(&text).into_owned()
     }
 
+    /// The steps, without those of `forget-device` that had nothing to do.
+    #[must_use]
+    pub fn steps_with_effect(&self) -> Vec<&Step> {
+        let nothing = Some(none_forgotten(&self.kind.forgotten_devices()));
+        self.steps.iter().filter(|step| step.detail != nothing).collect()
+    }
+
     /// The state, with the detail if that adds to the summary: `done`, or `failed: 1 of 2 not done`.
     #[must_use]
     pub fn outcome(&self) -> String {
+        let is_forgetting = matches!(self.kind, OperationKind::ForgetDevice { .. });
         let state = match self.state {
             OperationState::Running => "running",
+            OperationState::Done if is_forgetting && self.steps_with_effect().is_empty() => "nothing was forgotten",
             OperationState::Done => "done",
             OperationState::Failed => "failed",
         };
@@ -170,6 +180,20 @@ mod tests {
             "partition": partition, "from": node(from), "to": to.map(node), "epoch_before": 1, "state": "done",
             "phases_ms": crate::history::Phases::default(),
         })
+    }
+
+    #[test]
+    fn forgetting_an_unknown_device_is_not_called_done() {
+        let outcome = |details: [&str; 2]| {
+            let steps = details.map(|detail| {
+                let mut step = step(0, "a", None);
+                step["detail"] = detail.into();
+                step
+            });
+            operation(json!({"kind": "forget_device", "device": "d", "steps": steps})).outcome()
+        };
+        assert_eq!(outcome(["has no device \"d\""; 2]), "nothing was forgotten");
+        assert_eq!(outcome(["has no device \"d\"", "\"d\" was forgotten at input offset 7"]), "done");
     }
 
     #[test]

@@ -86,18 +86,21 @@ pub struct HistoryDoc<E = HistoryEvent, O = Operation> {
     pub next: Option<String>,
 }
 
-/// An operation in the history.
+/// An operation in the history. A `forget-device` has only the steps of the partitions that had one of its devices.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct OperationEntry {
     #[serde(flatten)]
     operation: Operation,
     /// One line that says what was requested, and for what.
     summary: String,
+    /// The state, with the detail if that adds to the summary.
+    outcome: String,
 }
 
 impl From<Operation> for OperationEntry {
-    fn from(operation: Operation) -> Self {
-        Self { summary: operation.summary(), operation }
+    fn from(mut operation: Operation) -> Self {
+        operation.steps = operation.steps_with_effect().into_iter().cloned().collect();
+        Self { summary: operation.summary(), outcome: operation.outcome(), operation }
     }
 }
 

@@ -238,6 +238,16 @@ fn get_all(args: &HistoryArgs) -> Result<Reply, Failure> {
         let older = client.get(&format!("{path}&cursor={cursor}"))?.document()?;
         append_page(&mut all, older);
     }
+    // The previous release has no cursor, and pages only its events.
+    while !all.contains_key("complete_since")
+        && let Some(oldest) = all.get("events").and_then(|events| events.as_array()?.last()?["seq"].as_u64())
+    {
+        let older: Map<String, Value> = client.get(&format!("{path}&before={oldest}"))?.document()?;
+        if older.get("events").and_then(Value::as_array).is_none_or(Vec::is_empty) {
+            break;
+        }
+        append_page(&mut all, older);
+    }
     Ok(Reply { body: Value::Object(all).to_string(), ..reply })
 }
 

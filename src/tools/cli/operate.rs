@@ -12,7 +12,6 @@ use hotspare_cluster_core::operation::{
     Candidate, Operation, OperationKind, OperationState, PartitionPreflight, Preflight, Step, StepState,
 };
 use hotspare_types::OperationId;
-use hotspare_types::sensors::release::none_forgotten;
 use hotspare_types::units::Timespan;
 use serde_json::{Value, json};
 
@@ -194,22 +193,16 @@ fn progress(operation: &Operation) -> String {
     format!("{id}  {}{steps}{detail}", kind.name())
 }
 
-/// The steps, without those of `forget-device` that had nothing to do.
-fn steps_with_effect(operation: &Operation) -> Vec<&Step> {
-    let nothing = Some(none_forgotten(&operation.kind.forgotten_devices()));
-    operation.steps.iter().filter(|step| step.detail != nothing).collect()
-}
-
 /// The devices of a completed `forget-device` that no step names in its result.
 fn unknown_devices(operation: &Operation) -> Vec<String> {
-    let results = String::from_iter(steps_with_effect(operation).iter().filter_map(|step| step.detail.as_deref()));
+    let results = String::from_iter(operation.steps_with_effect().iter().filter_map(|step| step.detail.as_deref()));
     let mut devices = operation.kind.forgotten_devices();
     devices.retain(|device| operation.state == OperationState::Done && !results.contains(&format!("{device:?}")));
     devices
 }
 
 fn render(operation: &Operation) -> String {
-    let steps = steps_with_effect(operation);
+    let steps = operation.steps_with_effect();
     if steps.is_empty() && !operation.steps.is_empty() {
         return format!("{}  nothing was forgotten\n", operation.id);
     }

@@ -116,6 +116,8 @@ pub struct Totals {
 pub struct Period {
     /// An end that was not given is that of the history.
     asked: Range<WallTime>,
+    /// Without a start, drills, changes and incidents are listed as far back as they are kept.
+    listed_since: WallTime,
     /// The part of `asked` that the history covers. It may be empty.
     pub covered: Range<WallTime>,
     /// Also what lies outside the period. Events are sorted by their number, and the other lists by time.
@@ -226,6 +228,7 @@ impl Period {
             Some(until) if until <= now || until.ms_since(now) > CLOCK_SKEW_MS => until,
             _ => now,
         };
+        let listed_since = since.unwrap_or(WallTime(i64::MIN));
         let since = since.unwrap_or(complete_since.min(until));
         let asked = since..until.max(since);
         let end = until.min(now);
@@ -234,12 +237,12 @@ impl Period {
         let initial =
             history.events.iter().filter(|event| seen.insert(event.partition) && event.kind == EventKind::Initial);
         let added_at = initial.map(|event| event.at).collect();
-        Self { asked, covered, added_at, entries: history.entries(), history }
+        Self { asked, listed_since, covered, added_at, entries: history.entries(), history }
     }
 
     /// Whether the time lies in the period that was asked for. Changes and incidents may be older than the first event.
     pub(crate) fn contains(&self, at: WallTime) -> bool {
-        self.asked.contains(&at)
+        (self.listed_since..self.asked.end).contains(&at)
     }
 
     /// The outages that stopped partitions in the period, oldest first.
@@ -259,7 +262,7 @@ impl Period {
 
     /// Takes a time of [`CompleteSince`], and returns it if entries of the period may be missing.
     pub(crate) fn trimmed_before(&self, complete_since: Option<WallTime>) -> Option<WallTime> {
-        complete_since.filter(|since| *since > self.asked.start)
+        complete_since.filter(|since| *since > self.listed_since)
     }
 
     /// Says why the outage's duration is not the time that the period counts, or is not final.
@@ -319,6 +322,9 @@ impl Period {
         }
         if covered.end < asked.end {
             text += " The period has not ended yet.";
+        }
+        if self.listed_since < asked.start && self.history.complete_since.outages.is_some() {
+            text += " Earlier outages were dropped, but the lists have the earlier drills and changes too.";
         }
         text
     }

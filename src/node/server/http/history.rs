@@ -2,11 +2,15 @@
 
 mod cursor;
 
+use std::io::Write as _;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::Uri;
+use axum::http::{HeaderMap, Uri, header};
+use axum::response::{IntoResponse, Response};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use hotspare_api::openapi;
 use hotspare_api::responses::{HistoryDoc, HistoryEntry, OperationEntry};
 use hotspare_api::status::ongoing_outage;
@@ -23,11 +27,32 @@ use super::query::Parameters;
 const EVENTS_DEFAULT: usize = 100;
 const EVENTS_MAX: usize = 1000;
 
+type Page = HistoryDoc<HistoryEntry, OperationEntry>;
+
+/// A page has up to a megabyte of similar entries, and the status page reads it after each change. So it is compressed.
 pub(super) async fn history(
     State(shared): State<Arc<Shared>>,
+    headers: HeaderMap,
     uri: Uri,
-) -> Result<Json<HistoryDoc<HistoryEntry, OperationEntry>>, HttpError> {
-    let parameters = Parameters::of(&uri)?.only(openapi::HISTORY)?;
+) -> Result<Response, HttpError> {
+    let page = page(&shared, &uri).await?;
+    let accepted = headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    if !accepted.split(',').any(|coding| coding.trim() == "gzip") {
+        return Ok(Json(page).into_response());
+    }
+    let body = tokio::task::spawn_blocking(move || compress(&page)).await.map_err(std::io::Error::other).flatten();
+    let body = body.map_err(|error| HttpError::internal(error.to_string()))?;
+    Ok(([(header::CONTENT_TYPE, "application/json"), (header::CONTENT_ENCODING, "gzip")], body).into_response())
+}
+
+fn compress(page: &Page) -> std::io::Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(&serde_json::to_vec(page)?)?;
+    encoder.finish()
+}
+
+async fn page(shared: &Shared, uri: &Uri) -> Result<Page, HttpError> {
+    let parameters = Parameters::of(uri)?.only(openapi::HISTORY)?;
     let partition = parameters.parse("partition", "its number, from 0")?.map(PartitionId);
     let before = parameters.parse("before", "the number of an event")?.map(Cursor::events_before);
     let cursor = parameters.parse("cursor", "the value of \"next\" on the previous page")?;
@@ -68,7 +93,7 @@ pub(super) async fn history(
     let mut operations = if includes("operation") || only_drills { shared.source.operations() } else { Vec::new() };
     operations.retain(|operation| !only_drills || matches!(operation.kind, OperationKind::Drill { .. }));
     operations.retain(|operation| partition.is_none_or(|partition| operation.affects(partition)));
-    let device_changes = if includes("operation") { super::devices::changes(&shared, &view).await } else { Vec::new() };
+    let device_changes = if includes("operation") { super::devices::changes(shared, &view).await } else { Vec::new() };
 
     // It is read after the lists, so that it covers what was dropped meanwhile.
     let mut complete_since = shared.source.complete_since();
@@ -82,7 +107,7 @@ pub(super) async fn history(
     let operations = cursor.operations.take_by_number(operations, limit, |operation| operation.id.0);
     let device_changes = cursor.device_changes.take_by_number(device_changes, limit, |change| change.version);
     let ongoing = ongoing_outage(&view, WallTime(jiff::Timestamp::now().as_millisecond()));
-    Ok(Json(HistoryDoc {
+    Ok(HistoryDoc {
         has_quorum: Some(has_quorum(&view)),
         ongoing_outage: ongoing
             .filter(|ongoing| partition.is_none_or(|partition| ongoing.partitions.contains(&partition))),
@@ -94,7 +119,7 @@ pub(super) async fn history(
         device_changes,
         complete_since,
         next: cursor.encode(),
-    }))
+    })
 }
 
 fn parse_kind(name: &str) -> Result<EventKind, HttpError> {

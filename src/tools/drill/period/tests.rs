@@ -127,6 +127,14 @@ fn only_a_period_that_the_history_covers_can_meet_an_objective() {
 }
 
 #[test]
+fn without_a_start_the_lists_reach_beyond_the_outages_that_are_kept() {
+    let complete_since = CompleteSince { outages: Some(WallTime(50_000)), ..CompleteSince::default() };
+    let trimmed = || History { complete_since, ..history([failover(3, 100_000, 40)]) };
+    assert!(whole(trimmed()).contains(WallTime(10_000)));
+    assert!(!between(trimmed(), 20_000, 1_000_000).contains(WallTime(10_000)));
+}
+
+#[test]
 fn a_part_of_the_period_can_miss_an_objective_of_the_whole() {
     assert_eq!(verdicts(&between(with_drill(), -1_000_000, 1_000_000)), [Verdict::Fail; 2]);
     assert_eq!(verdicts(&between(with_drill(), -100_000_000, 1_000_000)), [Verdict::Unknown, Verdict::Fail]);

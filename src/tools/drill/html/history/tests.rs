@@ -71,8 +71,8 @@ fn each_change_of_the_period_has_its_time_its_author_and_its_reason() {
         operation(id, at_ms, json!({"kind": "drain", "slot": "node-2", "evacuate": false, "reason": "<i>\u{202e}"}))
     };
     let complete_since = CompleteSince { operations: Some(WallTime(4_000)), ..CompleteSince::default() };
-    let text =
-        text(&whole(History { operations: vec![drain(1, -5_000), drain(2, 5_000)], complete_since, ..history([]) }));
+    let history = History { operations: vec![drain(1, -5_000), drain(2, 5_000)], complete_since, ..history([]) };
+    let text = text(&page("a", &Period::new(history, Some(WallTime(0)), None), Filter::default(), 99.9));
     assert_has(&text, &[r"1970-01-01T00:00:05.000Z|drain node-2|alice|&lt;i&gt;\u202e|done|"]);
     assert_has(&text, &["Operations before 1970-01-01T00:00:04.000Z may be missing"]);
     assert_eq!(text.matches("drain node-2").count(), 1);

@@ -100,7 +100,7 @@ export function deviceAlarms(status, device) {
   return withDoubts(status, parameters, (counts, answer, isCertain) =>
     counts.length > 0
       ? counts.map(([rule, count]) => alarmsOfRule(rule, count, answer, NEWEST_OF_ONE, null))
-      : [quiet(isCertain ? "This device has no open alarm." : UNKNOWN)],
+      : [quiet(isCertain ? "No alarm is open under this name." : UNKNOWN)],
   );
 }
 

@@ -102,6 +102,23 @@ export async function query(path, signal) {
 }
 
 /**
+ * Reads every page of the history.
+ * @param {string} path
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<any>}
+ */
+export async function allPages(path, signal) {
+  const all = await get(path, signal);
+  while (all.next) {
+    const page = await get(`${path}&${new URLSearchParams({ cursor: all.next })}`, signal);
+    for (const list of ["events", "outages", "incidents", "operations", "device_changes"])
+      all[list] = [...(all[list] ?? []), ...(page[list] ?? [])];
+    all.next = page.next;
+  }
+  return all;
+}
+
+/**
  * @param {string} cluster any other cluster refuses the request
  * @param {string} path
  * @param {object} body

@@ -4,7 +4,7 @@ import { now } from "./banner.js";
 import { h, row, table } from "./dom.js";
 import { cause, missedObjective, pastOf } from "./outages.js";
 import { framed } from "./panel.js";
-import { sign } from "./sign.js";
+import { quiet, sign } from "./sign.js";
 import { clock, counted, listed, quantile, shown, span, took, words } from "./text.js";
 
 /**
@@ -47,7 +47,7 @@ function pastChange(state, { events: changes, outages }) {
   const { chosen } = state;
   const find = (/** @type {number | undefined} */ wanted) => changes.find(({ seq }) => seq === wanted);
   const wanted = chosen === null ? (changes.find((other) => !QUIET.includes(other.cause)) ?? changes[0]) : find(chosen);
-  if (!wanted) return [h("p", { class: "quiet" }, chosen ? "It is no longer kept." : "Nothing has happened yet.")];
+  if (!wanted) return [quiet(chosen ? "It is no longer kept." : "Nothing has happened yet.")];
   const outage = outages.find(({ events }) => events.includes(wanted.seq));
   const standstill = outages.find(({ kind }) => kind === "standstill");
   if (chosen === null && standstill && Date.parse(standstill.until) >= Date.parse(wanted.at))
@@ -84,9 +84,7 @@ function pastChange(state, { events: changes, outages }) {
         ".",
       ),
     ),
-    h(
-      "p",
-      { class: "quiet" },
+    quiet(
       `${clock(change.at)}, ${span(now(state) - Date.parse(change.at))} ago. Cause: ${from && change.kind === "failover" ? `${from}: ` : ""}${cause(change)}.`,
       others > 0 && ` ${counted(others, "other partition")} moved too${chosen === null ? ", and no slower" : ""}.`,
       caughtUp(outage),
@@ -110,7 +108,7 @@ function standsStill(state, { at, partitions }) {
   const since = `, for ${span(now(state) - Date.parse(at))} so far.`;
   return [
     h("p", { class: "lead" }, sign("outage"), h("span", null, what, since)),
-    h("p", { class: "quiet" }, `Since ${clock(at)}: partition ${listed(partitions)}.`),
+    quiet(`Since ${clock(at)}: partition ${listed(partitions)}.`),
   ];
 }
 
@@ -132,9 +130,7 @@ function stoodStill(state, outage) {
   const what = h("b", null, `${counted(outage.partitions.length, "partition")} stood still`);
   return [
     h("p", { class: "lead" }, sign("degraded"), h("span", null, what, ` for ${took(outage.duration_ms)}.`)),
-    h(
-      "p",
-      { class: "quiet" },
+    quiet(
       `${clock(outage.at)}, ${span(now(state) - Date.parse(outage.at))} ago. Cause: ${cause(outage)}.`,
       caughtUp(outage),
     ),
@@ -229,7 +225,7 @@ function evidence(change) {
     h("h3", null, "What was seen"),
     seen.length > 0
       ? h("ul", null, seen)
-      : h("p", { class: "quiet" }, change.kind === "failover" ? "Nothing was noted." : "Nothing: this was planned."),
+      : quiet(change.kind === "failover" ? "Nothing was noted." : "Nothing: this was planned."),
     facts.filter((fact) => fact !== false).map((fact) => h("p", null, fact)),
   );
 }

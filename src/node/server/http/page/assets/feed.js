@@ -13,6 +13,7 @@ import { session } from "./session.js";
  * @property {number} silentTicks The timer ticks since then. Unlike the time, they stand still while the browser is busy or suspended.
  * @property {string} problem The error with which the node has answered the request for its status.
  * @property {number} updates Counts the signs of news in the history: its events, and new connections.
+ * @property {boolean} [showsAll] Whether the history shows all its rows.
  * @property {number | null} chosen The change whose phases the history shows; null: the newest.
  * @property {Map<number, Record<string, number>>} phases The completed phases of pending changes.
  * @property {Map<number, number>} begun When the page first saw each pending change.

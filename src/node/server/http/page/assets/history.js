@@ -1,9 +1,9 @@
 // The changes that the cluster remembers.
 
-import { get, reasonOf } from "./api.js";
+import { allPages, get, reasonOf } from "./api.js";
 import { KINDS } from "./change.js";
 import { h, row, table } from "./dom.js";
-import { cause, drillTable, outageTable, pastOf, timeCell, times } from "./outages.js";
+import { cause, drillTable, isWhole, outageTable, pastOf, timeCell, times } from "./outages.js";
 import { SELDOM_MS, framed, panel } from "./panel.js";
 import { quiet } from "./sign.js";
 import { clock, counted, shown, took, whole, words } from "./text.js";
@@ -20,14 +20,12 @@ const HEADS = ["Time", "What", "Partition", "From", "To", "Cause", "Result", "To
 const INCIDENT_HEADS = ["Time", "Incident", "Partition", "Node", "Description"];
 const OPERATION_HEADS = ["Time", "What", "By", "Why", "Result"];
 const ROWS = 12;
-/** The titles of the lists that show all their rows. */
-const expanded = new Set();
 
 /** A drill freezes a process on purpose. */
 const wasNeedless = (/** @type {Change} */ change) => change.false_positive && !change.drill;
 
 /**
- * The lists of a history, each with the entries that match the filter.
+ * Filters each list.
  * @param {Partial<History>} lists
  * @param {string} filter
  */
@@ -38,12 +36,8 @@ function matching({ events = [], incidents = [], outages = [], operations = [], 
     const text = texts.filter(Boolean).join(" ").toLowerCase();
     return terms.every((term) => (/^\d+$/.test(term) ? partitions.includes(Number(term)) : text.includes(term)));
   };
-  const about = (/** @type {Change | History["outages"][0]} */ it) => [
-    it.kind,
-    it.cause,
-    cause(it),
-    it.drill && "drill",
-  ];
+  /** @param {Change | History["outages"][0]} it */
+  const about = (it) => [it.kind, it.cause, cause(it), it.drill && "drill"];
   return {
     events: events.filter((it) =>
       has([it.partition], ...about(it), it.result, it.from?.slot, it.to.slot, it.by, wasNeedless(it) && "false"),
@@ -51,8 +45,9 @@ function matching({ events = [], incidents = [], outages = [], operations = [], 
     incidents: incidents.filter((it) => has([it.partition], "incident", it.kind, it.node, it.detail)),
     outages: outages.filter((it) => has(it.partitions, "outage", ...about(it), it.node)),
     operations: operations.filter((it) => {
-      const partitions = [it, ...it.steps].map((part) => "partition" in part && part.partition);
-      return has(partitions, it.id, it.kind, it.summary, it.by, it.reason, it.state, it.changes);
+      const own = [it, ...it.steps].flatMap((part) => ("partition" in part ? (part.partition ?? []) : []));
+      // One without partitions is about all of them.
+      return has(own.length > 0 ? own : terms.map(Number), it.id, it.summary, it.by, it.reason, it.outcome, it.changes);
     }),
     device_changes: device_changes.filter((it) => has([], tableChange(it), it.by, it.reason, it.examples)),
   };
@@ -74,47 +69,30 @@ function incidentRow({ at, kind, partition, node, detail }, index) {
 function operationRows(found) {
   const operations = found.operations.map((it) => ({ ...it, details: it.changes ?? [] }));
   const ofTable = found.device_changes.map((it) => {
-    return { ...it, id: it.version, summary: tableChange(it), details: it.examples, state: "done", detail: null };
+    return { ...it, id: it.version, summary: tableChange(it), details: it.examples, outcome: "done" };
   });
   const all = [...operations, ...ofTable].sort((a, b) => Date.parse(b.at) - Date.parse(a.at));
-  return all.map(({ id, at, summary, details, by, reason, state, detail }) =>
+  return all.map(({ id, at, summary, details, by, reason, outcome }) =>
     row(id, OPERATION_HEADS, [
       timeCell(at),
       [shown(summary), ...details.map((line) => h("small", null, shown(line)))],
       shown(by),
       shown(reason) || "–",
-      [state, state !== "done" && h("small", null, shown(detail))],
+      shown(outcome),
     ]),
   );
 }
 
 /**
- * Reads every page of a list.
- * @param {string} path
- * @param {AbortSignal} [signal]
- * @returns {Promise<History>}
- */
-async function allPages(path, signal) {
-  const all = await get(path, signal);
-  while (all.next) {
-    const page = await get(`${path}&${new URLSearchParams({ cursor: all.next })}`, signal);
-    for (const list of ["events", "outages", "incidents", "operations", "device_changes"])
-      all[list] = [...(all[list] ?? []), ...(page[list] ?? [])];
-    all.next = page.next;
-  }
-  return all;
-}
-
-/**
  * @param {State} state
  * @param {"operation" | "incident" | "drill"} kind
- * @param {boolean} isWhole whether to read more than the first rows
  * @returns {import("./panel.js").Panel<History>}
  */
-export function listOf({ status }, kind, isWhole) {
-  const version = [status?.applied_index, status?.devices?.version];
-  const source = { load: isWhole ? allPages : get, version, everyMs: SELDOM_MS };
-  return panel(`/v1/history?kind=${kind}&limit=${isWhole ? 100 : ROWS + 1}`, source);
+export function listOf(state, kind) {
+  const { status } = state;
+  const version = [status?.applied_index, status?.recent_incidents, status?.devices?.version];
+  const [load, limit] = isWhole(state) ? [allPages, 100] : [get, ROWS + 1];
+  return panel(`/v1/history?kind=${kind}&limit=${limit}`, { load, version, everyMs: SELDOM_MS });
 }
 
 /**
@@ -124,22 +102,22 @@ export function listOf({ status }, kind, isWhole) {
  * @param {() => void} changed
  */
 export function history(state, filter, choose, changed) {
-  /** @type {<T>(title: string, entries: T[], since: string | null | undefined, draw: (entries: T[]) => Drawn) => Content} */
-  const list = (title, entries, since, draw) => {
-    const isCut = entries.length > ROWS && !expanded.has(title);
-    const showAll = () => (expanded.add(title), changed());
+  /** @type {<T>(entries: T[], since: string | null | undefined, draw: (entries: T[]) => Drawn) => Content} */
+  const list = (entries, since, draw) => {
+    const isCut = entries.length > ROWS && !state.showsAll;
+    const showAll = () => ((state.showsAll = true), changed());
     return [
       entries.length > 0
         ? draw(isCut ? entries.slice(0, ROWS) : entries)
         : h("p", null, filter ? "None matches." : "None."),
-      isCut && h("button", { onclick: showAll }, `Show all ${title.toLowerCase()}`),
+      isCut && h("button", { onclick: showAll }, "Show all"),
       !!since && quiet(`Entries from before ${clock(since)} may have been dropped.`),
     ];
   };
   /** @type {(title: string, kind: Parameters<typeof listOf>[1], content: (page: History) => Content) => Drawn[]} */
   const section = (title, kind, content) => [
     h("h3", null, title),
-    framed(listOf(state, kind, filter !== "" || expanded.has(title)), `the ${title.toLowerCase()}`, content),
+    framed(listOf(state, kind), `the ${title.toLowerCase()}`, content),
   ];
   const past = framed(pastOf(state), "the history", ({ since, ...lists }) => {
     const { events: changes, outages } = matching(lists, filter);
@@ -149,12 +127,12 @@ export function history(state, filter, choose, changed) {
     return [
       h("h3", null, "Outages"),
       quiet(summary),
-      h("div", null, list("Outages", outages, since, outageTable)),
+      h("div", null, list(outages, since, outageTable)),
       h("h3", null, "Changes of active"),
       h(
         "div",
         null,
-        list("Changes of active", changes, since, (entries) => changeTable(entries, choose)),
+        list(changes, since, (entries) => changeTable(entries, choose)),
       ),
     ];
   });
@@ -163,18 +141,16 @@ export function history(state, filter, choose, changed) {
     past,
     ...section("Operations", "operation", (page) => {
       const since = [page.complete_since.operations, page.complete_since.devices].filter(Boolean).sort().at(-1);
-      return list("Operations", operationRows(matching(page, filter)), since, (rows) =>
-        table("Operations", OPERATION_HEADS, rows),
-      );
+      return list(operationRows(matching(page, filter)), since, (rows) => table("Operations", OPERATION_HEADS, rows));
     }),
     ...section("Incidents", "incident", ({ incidents, complete_since: since }) =>
-      list("Incidents", matching({ incidents }, filter).incidents, since.incidents, (entries) =>
+      list(matching({ incidents }, filter).incidents, since.incidents, (entries) =>
         table("Incidents", INCIDENT_HEADS, entries.map(incidentRow)),
       ),
     ),
     ...section("Drills", "drill", ({ operations, complete_since: since }) =>
       operations.length > 0
-        ? list("Drills", matching({ operations }, filter).operations, since.drills, drillTable)
+        ? list(matching({ operations }, filter).operations, since.drills, drillTable)
         : [h("p", null, "No drill has run. ", h("code", null, "hotspare drill run kill"), " runs one.")],
     ),
   ];
@@ -214,13 +190,9 @@ function changeTable(changes, choose) {
 export async function save(cluster, filter) {
   const all = await allPages("/v1/history?limit=200").catch(reasonOf);
   if (typeof all === "string") return `Nothing was saved: ${shown(all)}.`;
-  const text = JSON.stringify(
-    { cluster, filter, complete_since: all.complete_since, ...matching(all, filter) },
-    null,
-    2,
-  );
+  const file = { cluster, filter, complete_since: all.complete_since, ...matching(all, filter) };
   const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob([text], { type: "application/json" }));
+  link.href = URL.createObjectURL(new Blob([JSON.stringify(file, null, 2)], { type: "application/json" }));
   link.download = "hotspare-history.json";
   link.click();
   URL.revokeObjectURL(link.href);

@@ -1,8 +1,9 @@
 // Outages and drills: for how long partitions did not work, and whether that was short enough.
 
-import { get } from "./api.js";
+import { allPages, get } from "./api.js";
 import { h, row, table } from "./dom.js";
 import { SELDOM_MS, panel } from "./panel.js";
+import { place, view } from "./place.js";
 import { clock, counted, listed, quantile, shown, took, words } from "./text.js";
 
 /**
@@ -41,15 +42,19 @@ const CAUSES = /** @type {Record<string, string>} */ ({
   nodes_down: "the nodes were down",
 });
 
+/** Whether the lists are read beyond their first page. */
+export const isWhole = ({ showsAll = false }) => view() === "history" && (showsAll || place("history") !== "");
+
 /**
- * The changes of actives, and the outages that they add up to.
+ * The changes of active, and the outages.
  * @param {import("./feed.js").State} state
  * @returns {import("./panel.js").Panel<Past>}
  */
 export function pastOf(state) {
+  const [read, limit] = isWhole(state) ? [allPages, 500] : [get, 1000];
   const load = async (/** @type {string} */ path, /** @type {AbortSignal} */ signal) => {
     // With `before`, a response has nothing but events.
-    const lists = [`before=${Number.MAX_SAFE_INTEGER}`, "kind=outage"].map((list) => get(`${path}&${list}`, signal));
+    const lists = [`before=${Number.MAX_SAFE_INTEGER}`, "kind=outage"].map((list) => read(`${path}&${list}`, signal));
     const [{ events }, { outages, complete_since: since }] = await Promise.all(lists);
     /** @type {Past} */
     const past = { events, outages, since: since?.outages };
@@ -59,7 +64,7 @@ export function pastOf(state) {
     return past;
   };
   const version = [state.updates, state.status?.events_total, state.status?.last_outages];
-  return panel("/v1/history?limit=1000", { load, version, everyMs: SELDOM_MS });
+  return panel(`/v1/history?limit=${limit}`, { load, version, everyMs: SELDOM_MS });
 }
 
 /** @param {{ cause: string }} what an outage or a change */

@@ -19,6 +19,7 @@ import { VIEWS, place, placeWith, setPlace, view } from "./place.js";
 import { keepStill } from "./pointer.js";
 import { readings } from "./readings.js";
 import { session } from "./session.js";
+import { warning } from "./sign.js";
 import { clock, named, shown, took } from "./text.js";
 
 const state = nothingKnown();
@@ -76,7 +77,7 @@ const PARTS = {
   counts: alarmCounts,
   alarms,
   delivery: (status) => status.delivery.map(delivery),
-  others: (status) => others(status, listOf(state, "drill", false)),
+  others: (status) => others(status, listOf(state, "drill")),
   change: () => lastChange(state),
   nodes,
   partitions: () => partitions(state, place("partitions"), changed),
@@ -105,8 +106,14 @@ function show() {
   byId("cluster").textContent = shown(status?.cluster);
   for (const part of document.querySelectorAll("[data-views]"))
     part.toggleAttribute("hidden", !part.matches(`[data-views~="${view()}"]`));
-  for (const [id, part] of Object.entries(PARTS))
-    draw(byId(id), status && !byId(id).closest("[hidden]") ? part(status, place("device")) : []);
+  for (const [id, part] of Object.entries(PARTS)) {
+    try {
+      draw(byId(id), status && !byId(id).closest("[hidden]") ? part(status, place("device")) : []);
+    } catch (error) {
+      reportError(error);
+      draw(byId(id), [warning("This cannot be shown. The node may have another version: reload the page.")]);
+    }
+  }
   updateDialog(status);
   dropPanels();
   if (!status) return;
@@ -173,7 +180,7 @@ function followAddress() {
   input("partitions-filter").value = place("partitions");
   input("history-filter").value = place("history");
   byId("saved").textContent = "";
-  state.chosen = null;
+  [state.chosen, state.showsAll] = [null, false];
   changed();
 }
 

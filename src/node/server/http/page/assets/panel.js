@@ -23,8 +23,6 @@ import { shown, span } from "./text.js";
  * @property {number | ((data: T) => number)} [everyMs] and after this time.
  */
 
-/** @typedef {import("./dom.js").Drawn} Drawn */
-
 const EVERY_MS = 1500;
 /** For data whose version shows every change. */
 export const SELDOM_MS = 60_000;
@@ -32,7 +30,7 @@ export const SELDOM_MS = 60_000;
 const LATE_MS = 3500;
 /** After a request, a panel rests for this multiple of its duration, so that large responses do not fill the link. */
 const REST_FACTOR = 2;
-const REST_MAX_MS = 2000;
+const [REST_MIN_MS, REST_MAX_MS] = [300, 2000];
 
 /** The times are by `performance.now()`. `validAt` is the last moment at which no newer response was due. */
 const newEntry = () => ({
@@ -77,7 +75,7 @@ export function panel(path, { load = get, version, everyMs = EVERY_MS } = {}) {
   const { data, problem } = entry;
   const ageMs = now - entry.arrivedAt;
   if (data === null) return { state: problem ? "refused" : "loading", data, problem, ageMs };
-  const isStale = problem !== "" || now - entry.validAt > LATE_MS || page.isSilent();
+  const isStale = problem !== "" || now - Math.max(entry.validAt, entry.restsUntil) > LATE_MS || page.isSilent();
   return { state: isStale ? "stale" : "current", data, problem, ageMs };
 }
 
@@ -93,7 +91,7 @@ async function refresh(entry, version, load) {
     entry.data = await load(entry.request.signal);
     const now = performance.now();
     Object.assign(entry, { version, problem: "", arrivedAt: now, validAt: now });
-    entry.restsUntil = now + Math.min((now - began) * REST_FACTOR, REST_MAX_MS);
+    entry.restsUntil = now + Math.min(REST_MIN_MS + (now - began) * REST_FACTOR, REST_MAX_MS);
   } catch (error) {
     entry.problem = reasonOf(error);
     entry.restsUntil = performance.now() + EVERY_MS;
@@ -118,10 +116,10 @@ export function dropPanels(all = false) {
  * @template T
  * @param {Panel<T>} panel
  * @param {string} what such as "the alarms"
- * @param {(data: T) => (Drawn | false)[]} content
+ * @param {(data: T) => Parameters<typeof h>[2]} content
  */
 export function framed({ state, data, problem, ageMs }, what, content) {
-  const why = shown(problem) || "no answer from the node";
+  const why = shown(problem) || "the node has not answered yet";
   const note = {
     loading: quiet(`Loading ${what}…`),
     current: null,
