@@ -94,3 +94,23 @@ fn the_pages_have_each_entry_of_each_list_once_while_the_history_grows() {
         }
     }
 }
+
+#[test]
+fn the_drills_are_a_list_of_their_own() {
+    let server = server_with_all_lists();
+    add_operation(&server, json!({"kind": "drill", "scenarios": ["kill"], "for_ms": 1}));
+    let page = server.get("/v1/history?kind=drill").json();
+    let ids = Vec::from_iter(page["operations"].as_array().unwrap().iter().map(|operation| &operation["id"]));
+    assert_eq!((ids, &page["events"]), (vec![&json!("op-4")], &json!([])));
+}
+
+#[test]
+fn a_page_is_compressed_only_for_a_client_that_accepts_that() {
+    let server = server_with_all_lists();
+    for (accepted, is_compressed) in [("br, gzip", true), ("gzip;q=0", false), ("identity", false)] {
+        let head = format!("Host: node:1\r\nConnection: close\r\nAccept-Encoding: {accepted}\r\n");
+        let response = server.raw(&format!("GET /v1/history HTTP/1.1\r\n{head}\r\n"));
+        assert_eq!(response.contains("content-encoding: gzip"), is_compressed, "{accepted}");
+        assert_eq!(response.contains(r#""summary":"#) && response.ends_with('}'), !is_compressed, "{accepted}");
+    }
+}
