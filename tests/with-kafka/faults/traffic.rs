@@ -135,8 +135,7 @@ fn alarms_are_delivered_although_kafka_is_slow_or_drops_the_lookups_of_the_log_e
          [[alarm]]\nname = 'high'\nraise = 'value > 5'\n[[alarm]]\nname = 'offline'\nsilent = '10s'\nonly = 'device == \"dead\"'",
         alertmanager.url()
     );
-    // At this delay a commit takes seconds, so on a busy machine it would outlast the default timeout.
-    let mut cluster = plan.config(&settings).config("[active]\ntransaction_timeout = '60s'").start();
+    let mut cluster = plan.config(&settings).start();
     let report = |cluster: &TestCluster<'_>, device: &str, value: i64| {
         let body = serde_json::json!({"device": device, "ts": hotspare_os::wall_clock_ms(), "value": value});
         cluster.broker.produce(&cluster.topic, &[Rec::new(0, device, body.to_string())]);
