@@ -69,11 +69,13 @@ async fn page(shared: &Shared, uri: &Uri) -> Result<Page, HttpError> {
         Some(name) if !without_events => Some(parse_kind(name)?),
         _ => None,
     };
-    let includes = |list| name.is_none_or(|name| name == list);
+    let includes = |list| before.is_none() && name.is_none_or(|name| name == list);
     let view = shared.source.view();
 
-    let mut events = shared.source.history();
-    let mut standstills = shared.source.standstills();
+    // Copying the events and deriving the outages is most of the work, and three kinds need neither.
+    let needs_events = !matches!(name, Some("incident" | "operation" | "drill"));
+    let mut events = if needs_events { shared.source.history() } else { Vec::new() };
+    let mut standstills = if needs_events { shared.source.standstills() } else { Vec::new() };
     let mut outages = Outage::all(&events, &standstills);
     outages.retain(|outage| {
         (includes("outage") || includes(outage.kind.name()))
