@@ -163,7 +163,7 @@ impl History {
         let first_standstill = self.standstills.first().map(|first| first.at);
         let first = self.events.first().map(|first| first.at).or(first_standstill).unwrap_or(self.now);
         // The previous release does not report what it has dropped.
-        let trimmed = first_standstill.filter(|_| self.standstills.len() >= STANDSTILLS_MAX);
+        let trimmed = if self.standstills.len() >= STANDSTILLS_MAX { first_standstill } else { None };
         self.complete_since.outages.or(trimmed).map_or(first, |since| since.max(first))
     }
 
@@ -223,7 +223,8 @@ impl Period {
         history.standstills.sort_by_key(|standstill| standstill.at);
         history.incidents.sort_by_key(|incident| incident.at);
         history.operations.sort_by_key(|operation| operation.at);
-        let (complete_since, now) = (history.outages_since(), history.now);
+        let complete_since = history.outages_since();
+        let now = history.now;
         let until = match until {
             Some(until) if until <= now || until.ms_since(now) > CLOCK_SKEW_MS => until,
             _ => now,
@@ -309,7 +310,7 @@ impl Period {
     #[must_use]
     pub fn coverage(&self) -> String {
         let span = |span: &Range<WallTime>| format!("{} to {} ({})", span.start, span.end, duration(length_ms(span)));
-        let (asked, covered) = (&self.asked, &self.covered);
+        let Self { asked, covered, .. } = self;
         let mut text = format!("From {}.", span(asked));
         if covered.is_empty() {
             return text + " The history covers none of this period.";

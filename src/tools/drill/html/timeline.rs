@@ -44,7 +44,10 @@ fn scale(span: &Range<WallTime>) -> Scale {
 pub(super) fn timeline(period: &Period, filter: Filter<'_>) -> Markup {
     let covered = &period.covered;
     let partitions = (0..period.history.partitions as u32).map(PartitionId).filter(|it| filter.has_partition(*it));
-    let lanes = Vec::from_iter(partitions.filter(|_| !covered.is_empty()).map(|it| (it, period.tenures(it))));
+    let mut lanes = Vec::new();
+    if !covered.is_empty() {
+        lanes.extend(partitions.map(|partition| (partition, period.tenures(partition))));
+    }
     let slots = BTreeSet::from_iter(lanes.iter().flat_map(|(_, tenures)| tenures).map(|(slot, _)| *slot));
     let colours = BTreeMap::from_iter(slots.into_iter().zip(COLOURS.into_iter().cycle()));
     let draw = |span: &Range<WallTime>, class, what: &str, label: &str| {

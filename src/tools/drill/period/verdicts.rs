@@ -131,7 +131,8 @@ impl Period {
             return None;
         }
         let count = |verdict| self.drills().filter(|drill| drill.drill_verdict() == Some(verdict)).count();
-        let (passed, failed) = (count(Verdict::Pass), count(Verdict::Fail));
+        let passed = count(Verdict::Pass);
+        let failed = count(Verdict::Fail);
         let headline = format!("Drills: {passed} of {all} passed");
         let mut sentences = Vec::new();
         if passed < all {
