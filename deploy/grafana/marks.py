@@ -37,6 +37,8 @@ def annotations(datasource: dict[str, object], cluster: str) -> list[dict[str, o
         f"hotspare_config_info{{{cluster}}}"
         f" and on (cluster, slot) hotspare_restore_seconds_count{{{cluster}}} > 0"
         f" unless on (cluster) hotspare_config_mismatch{{{cluster}}} > 0"
+        # A scrape can see an edited file before the node has reported the mismatch.
+        f" unless on (cluster) hotspare_config_mismatch{{{cluster}}} offset -1m > 0"
     )
     settings = changes(in_force, "hash, semantics_hash")
     marks = [

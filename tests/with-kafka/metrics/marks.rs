@@ -146,6 +146,18 @@ fn settings_case(name: &str, nodes: &[&str], expected: &[(&str, u32)]) -> Value 
     case(name, &input, &["1m", "20m"], &expected)
 }
 
+/// A node exports its edited file at once, but the mismatch only after its next report. One scrape falls between the two.
+fn early_scrape_case() -> Value {
+    let input = [
+        (r#"config_info{hash="0",semantics_hash="a""#, "1x9 stale"),
+        (r#"config_info{hash="0",semantics_hash="b""#, "_x10 1x70"),
+        (r#"config_mismatch{job="hotspare""#, "0x10 1x69"),
+        (r#"restore_seconds_count{source="changelog""#, "1x80"),
+    ];
+    let input = input.map(|(selector, values)| json!({"series": format!(r#"hotspare_{selector},cluster="c",slot="0"}}"#), "values": values}));
+    case("a scrape just after an edit", &input, &["1m", "20m"], &[])
+}
+
 #[test]
 fn each_event_has_one_mark_and_restarts_and_gaps_have_none() {
     if Command::new("promtool").arg("--version").output().is_err() {
@@ -165,6 +177,7 @@ fn each_event_has_one_mark_and_restarts_and_gaps_have_none() {
         settings_case("files are edited, and applied later", &["aaBBBBBbb.bb", "aaAABBBbbbbb"], &[("b", 35)]),
         settings_case("an edit is taken back", &["aaBBBaaaaaaa", "aaAAAaaaaaaa"], &[]),
         settings_case("a start with an edited file", &["aa..rBBBBbbb"], &[("b", 45)]),
+        early_scrape_case(),
     ];
     let work = tempfile::tempdir().expect("a folder");
     std::fs::write(work.path().join("marks.yml"), json!({"tests": cases}).to_string()).expect("a file");
