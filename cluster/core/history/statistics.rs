@@ -41,7 +41,8 @@ pub struct Statistics {
     /// The outage of each kind that ended last.
     pub last: BTreeMap<OutageKind, Outage>,
     /// The newest failovers, standstills and outages of drills that ended in the last day and no longer change. Newest first.
-    pub settled: Vec<Outage>,
+    /// Each has a time that identifies it. Its own start can still move, if a withheld failover joins it later.
+    pub settled: Vec<(WallTime, Outage)>,
     /// Durations of the outages that failovers ended: reason, name of the statistic, milliseconds.
     pub durations: Vec<(Reason, &'static str, f64)>,
     /// The failovers and switchovers of the last hour that have ended, by `kind/reason`.
@@ -90,7 +91,7 @@ impl Statistics {
             silent: typical(failovers().filter(|event| event.reason == Reason::Silent)),
             switchover_pause_ms: typical_pause_ms(events.iter().copied()),
             last: last.into_iter().map(|(kind, outage)| (kind, outage.clone())).collect(),
-            settled: settled(&outages, now.before(24 * 60 * MINUTE_MS)..settled_before),
+            settled: settled(&outages, &events, now.before(24 * 60 * MINUTE_MS)..settled_before),
             durations: durations(failed(), now),
             last_hour,
             since,
@@ -100,9 +101,13 @@ impl Statistics {
 }
 
 /// Leaves out routine switchovers, so that a rolling restart does not displace a failover.
-fn settled(outages: &[Outage], ended: std::ops::Range<WallTime>) -> Vec<Outage> {
+fn settled(outages: &[Outage], events: &[&HistoryEvent], ended: std::ops::Range<WallTime>) -> Vec<(WallTime, Outage)> {
+    let identify = |outage: &Outage| {
+        let first = outage.events.iter().min().and_then(|seq| events.iter().rfind(|event| event.seq == *seq));
+        (first.map_or(outage.at, |event| event.stopped_at()), outage.clone())
+    };
     let notable = outages.iter().rev().filter(|outage| outage.drill || outage.kind != OutageKind::Switchover);
-    notable.filter(|outage| ended.contains(&outage.until)).take(SETTLED_MAX).cloned().collect()
+    notable.filter(|outage| ended.contains(&outage.until)).take(SETTLED_MAX).map(identify).collect()
 }
 
 /// The median pause of the newest switchovers.

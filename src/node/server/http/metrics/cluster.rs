@@ -240,8 +240,8 @@ fn outage_starts(page: &mut Page, view: &View) {
         return;
     }
     page.fill(&all::OUTAGE_START, |series| {
-        for Outage { kind, cause, drill, at, .. } in &view.statistics.settled {
-            series.add(&[kind.name(), cause, &drill.to_string(), &at.to_string()], seconds(at.0));
+        for (first_at, Outage { kind, cause, drill, at, .. }) in &view.statistics.settled {
+            series.add(&[kind.name(), cause, &drill.to_string(), &first_at.to_string()], seconds(at.0));
         }
     });
 }

@@ -572,6 +572,24 @@ fn a_real_failover_and_a_drill_in_the_same_scrape_are_told_apart() {
 }
 
 #[test]
+fn an_outage_keeps_its_series_when_a_later_promotion_moves_its_start() {
+    let first = failover(60);
+    let resumed_at = Some(Outage::all([&first], [])[0].at.after(30_000));
+    let late = HistoryEvent {
+        seq: first.seq + 1,
+        partition: PartitionId(7),
+        resumed_at,
+        total_ms: Some(30_002.0),
+        ..first.clone()
+    };
+    let [before, after] =
+        [vec![first.clone()], vec![first, late]].map(|events| outage_starts(&events, |_| {}).concat());
+    let [before, after] = [&before, &after].map(|line| line.rsplit_once(' ').unwrap());
+    assert_eq!(before.0, after.0);
+    assert_ne!(before.1, after.1, "the start has moved");
+}
+
+#[test]
 fn an_outage_is_exported_for_a_day_once_it_no_longer_changes() {
     let count = |events: &[HistoryEvent]| outage_starts(events, |_| {}).len();
     assert_eq!([5, 15, 86_000, 87_000].map(|age_s| count(&[failover(age_s)])), [0, 1, 1, 0]);
