@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 # The image of a node: the program, glibc and the certificates of public authorities. No shell. Any user id can run it.
 #
-#   docker build -f deploy/Dockerfile --build-arg HOTSPARE_COMMIT=$(git rev-parse --short=7 HEAD) -t hotspare:0.6.0 .
+#   docker build -f deploy/Dockerfile --build-arg HOTSPARE_COMMIT=$(git rev-parse --short=7 HEAD) -t hotspare:0.7.0 .
 #
 # `deploy/image` builds the same image without Docker. It writes the files itself, and skips the first stage.
 FROM rust:1.95-bookworm AS files

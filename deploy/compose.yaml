@@ -8,7 +8,7 @@
 name: hotspare
 
 x-node: &node
-  image: hotspare:0.6.0
+  image: hotspare:0.7.0
   build: {context: .., dockerfile: deploy/Dockerfile, args: [HOTSPARE_COMMIT]}
   command: [node, --config, /etc/hotspare/hotspare.toml]
   configs: [{source: hotspare, target: /etc/hotspare/hotspare.toml}]
@@ -61,7 +61,7 @@ services:
     volumes: [hotspare-2:/var/lib/hotspare]
 
   generate:
-    image: hotspare:0.6.0
+    image: hotspare:0.7.0
     profiles: [load]
     command: [generate, --kafka, "kafka:9092", --topic, readings, --devices, "1000", --rate, "2000", --duration, 10m]
 

@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   replicas: 3
   serviceName: hotspare-peers
@@ -32,7 +32,7 @@ spec:
         app.kubernetes.io/instance: hotspare
         app.kubernetes.io/name: hotspare
         app.kubernetes.io/part-of: hotspare
-        app.kubernetes.io/version: 0.6.0
+        app.kubernetes.io/version: 0.7.0
     spec:
       # SIGTERM hands over, lingers and exits; there is no preStop.
       terminationGracePeriodSeconds: 45
@@ -65,7 +65,7 @@ spec:
               app.kubernetes.io/name: hotspare
       containers:
         - name: hotspare
-          image: "hotspare:0.6.0"
+          image: "hotspare:0.7.0"
           imagePullPolicy: IfNotPresent
           args: ["node", "--config", "/etc/hotspare/config/hotspare.toml"]
           env:
@@ -170,7 +170,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -196,7 +196,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   type: ClusterIP
   selector:
@@ -216,7 +216,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: IfHealthyBudget
@@ -234,7 +234,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   podSelector:
     matchLabels:

@@ -8,7 +8,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   selector:
     matchLabels:
