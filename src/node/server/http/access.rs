@@ -86,8 +86,8 @@ fn is_trusted(host: Option<&str>, class: RequestClass, options: &ServerOptions) 
     if !(options.is_on_loopback && options.is_read_open()) {
         return options.allowed_hosts.is_empty();
     }
-    // A browser always names the host.
-    host.is_none_or(is_local) || (class == RequestClass::Scrape && options.allowed_hosts.is_empty())
+    // A browser always names the host. Metrics name no device, and listing a proxy must not shut Prometheus out.
+    host.is_none_or(is_local) || class == RequestClass::Scrape
 }
 
 fn is_local(host: &str) -> bool {

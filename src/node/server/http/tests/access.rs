@@ -71,9 +71,9 @@ fn open_reads_on_loopback_need_a_local_or_listed_host_name() {
         assert_eq!([server.get("/metrics").status, server.get("/livez").status], [200, 200]);
     }
     let server = Server::start(options(&["http.allowed_hosts=proxy.example"]));
-    for path in ["/v1/status", "/metrics"] {
+    for (path, wanted) in [("/v1/status", [200, 200, 421]), ("/metrics", [200; 3])] {
         let statuses = ["proxy.example", "127.0.0.1", "other.example"].map(|host| status_for(&server, path, host, ""));
-        assert_eq!(statuses, [200, 200, 421], "{path}");
+        assert_eq!(statuses, wanted, "{path}");
     }
 }
 
