@@ -161,7 +161,11 @@ fn the_previous_release_can_continue_after_a_discard() {
     cluster.nodes[0].kill9();
     super::lose(&cluster, 0);
     cluster.broker.delete_topic(&cluster.changelog_topic());
-    operator.run(commands(RUNBOOKS, "No copy of the state is left"), 0, &["the state is computed again"]);
+    let discard = commands(RUNBOOKS, "No copy of the state is left");
+    let without_grace =
+        "grep -v '^grace' hotspare.toml >default.toml; hotspare state discard --from start -c default.toml </dev/null";
+    operator.run(without_grace, 3, &["the defaults apply: grace = \"5m\""]);
+    operator.run(discard, 0, &["the state is computed again"]);
     cluster.nodes[0].start();
     readings.assert_exact(&mut cluster, &[]);
 }

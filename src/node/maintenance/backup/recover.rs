@@ -110,6 +110,14 @@ pub fn plan_discard(
             )
         });
         let mut settings = settings_after_discard(log, config, partition, best.as_ref().map(|best| &best.settings))?;
+        let defaults = config.settings().defaults_lacking_in(&config.settings().without_window_defaults());
+        if found.is_none() && best.is_none() && !defaults.is_empty() {
+            plan.lines.push(format!(
+                "  warning: the cluster's settings are lost too, so the defaults apply: {}. If the cluster began with a release \
+                 before 0.7.0 and never got these, answer no, and write grace = \"0s\" or idle_close = \"off\" instead",
+                defaults.join(", ")
+            ));
+        }
         if let Some(input) = input {
             settings = settings.for_input(&input).map_err(BackupError::Refused)?;
         }
