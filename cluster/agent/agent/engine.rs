@@ -300,7 +300,7 @@ impl Engine {
                 Finding::Gone(slot) => self.on_peer_gone(&slot, cx),
                 Finding::Back { slot, incarnation, falsely_deposed } => {
                     tracing::info!(%slot, incarnation, falsely_deposed, "peer_is_back");
-                    self.leader.on_liveness_change(cx.now);
+                    self.leader.on_liveness_change(&slot, cx.now);
                     // Every node reports this, because there may be no leader right now. The command is idempotent.
                     if falsely_deposed && let Some(peer) = self.known.peers.get(&slot) {
                         self.report(Command::FalsePositive { node: peer.heartbeat.node_id, incarnation }, cx);
@@ -311,7 +311,7 @@ impl Engine {
     }
 
     fn on_peer_gone(&mut self, slot: &Slot, cx: &Context<'_>) {
-        self.leader.on_liveness_change(cx.now);
+        self.leader.on_liveness_change(slot, cx.now);
         let Some(verdict) = self.known.detector.verdict(slot, 0) else { return };
         tracing::warn!(%slot, cause = ?verdict.cause, incarnation = verdict.incarnation, "peer_is_gone");
         if verdict.cause == Cause::ProcessDead {

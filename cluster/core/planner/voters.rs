@@ -16,21 +16,25 @@ pub const VOTES_MOVE_LEVEL: u32 = 10;
 pub const PLACES_MIN: usize = 3;
 
 /// How badly a set of voters is placed. Earlier fields decide first.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     /// The votes in each zone, fullest first. Nodes without a zone may share one.
     zones: Vec<usize>,
     machines: Vec<usize>,
+    /// The `nofailover` nodes among the unexpected voters. A removal gives its vote to any spare.
+    unwanted: usize,
     /// The voters that are not in `cluster.expected_slots`.
     unexpected: usize,
 }
 
 /// `eligible` are the nodes that vote or could.
 fn rank(voters: &[&NodeView], eligible: &[&NodeView], expected_slots: &[Slot]) -> Rank {
+    let unexpected = voters.iter().filter(|node| !expected_slots.contains(&node.slot));
     Rank {
         zones: spread(voters, eligible, |node| &node.zone),
         machines: spread(voters, eligible, |node| node.machine().ok_or(node.node_id)),
-        unexpected: voters.iter().filter(|node| !expected_slots.contains(&node.slot)).count(),
+        unwanted: unexpected.clone().filter(|node| node.nofailover).count(),
+        unexpected: unexpected.count(),
     }
 }
 
@@ -58,8 +62,8 @@ pub struct VoteSurvey<'a> {
     pub candidates: BTreeSet<NodeId>,
     /// Time since this node became the leader.
     pub leading_for: Duration,
-    /// Time since a node appeared or failed.
-    pub calm_for: Duration,
+    /// The nodes that have appeared or failed within `planner.rebalance_after`.
+    pub restless: BTreeSet<&'a Slot>,
 }
 
 /// Returns the voters after the best exchange of one voter for a learner, if one is due.
@@ -79,11 +83,15 @@ pub fn better_voters(survey: &VoteSurvey<'_>, tuning: &Tuning) -> Option<BTreeSe
     let mut to_beat = None;
     if outgoing.is_empty() {
         // A voter that restarts keeps its vote.
-        if survey.calm_for < tuning.rebalance_after || !voters.iter().all(|node| is_staying(node)) {
+        let is_calm = |node: &&NodeView| is_staying(node) && !survey.restless.contains(&node.slot);
+        if survey.leading_for < tuning.rebalance_after || !voters.iter().all(is_calm) {
             return None;
         }
+        learners.retain(is_calm);
         outgoing.clone_from(&voters);
-        to_beat = Some(rank(&voters, &eligible, survey.expected_slots));
+        let now = rank(&voters, &eligible, survey.expected_slots);
+        // A learner that keeps crashing must not leave the quorum in one zone. Lesser gains wait until all nodes are calm.
+        to_beat = Some(if survey.restless.is_empty() { now } else { Rank { zones: now.zones, ..Rank::default() } });
     }
 
     let counting_now = counting_voters(view, &voters).len();
@@ -146,18 +154,19 @@ mod tests {
         View { nodes: (0..).zip(zones.chars()).map(node).collect(), format_level: FORMAT_LEVEL, ..View::default() }
     }
 
-    fn next(view: &View, calm_for: Duration) -> Option<Vec<u64>> {
+    fn next(view: &View, leading_for: Duration, restless: &[usize]) -> Option<Vec<u64>> {
         let count = view.nodes.iter().filter(|node| node.voter).count();
         let expected_slots: Vec<_> = view.nodes[..count].iter().map(|node| node.slot.clone()).collect();
         let candidates = view.nodes.iter().map(|node| node.node_id).collect();
-        let survey = VoteSurvey { view, expected_slots: &expected_slots, candidates, leading_for: calm_for, calm_for };
+        let restless = restless.iter().map(|id| &view.nodes[*id].slot).collect();
+        let survey = VoteSurvey { view, expected_slots: &expected_slots, candidates, leading_for, restless };
         Some(better_voters(&survey, &Tuning::default())?.iter().map(|id| id.0).collect())
     }
 
     /// Carries out all exchanges, and returns the voters.
     fn rest(view: &mut View) -> Vec<u64> {
         for _ in 0..12 {
-            let Some(voters) = next(view, Duration::from_secs(30)) else {
+            let Some(voters) = next(view, Duration::from_secs(30), &[]) else {
                 return view.nodes.iter().filter(|node| node.voter).map(|node| node.node_id.0).collect();
             };
             view.nodes.iter_mut().for_each(|node| node.voter = voters.contains(&node.node_id.0));
@@ -191,11 +200,11 @@ mod tests {
         set_down(&mut view, 2, Liveness::Dead, 599);
         assert_eq!(rest(&mut view), [0, 1, 2]);
         set_down(&mut view, 2, Liveness::Dead, 600);
-        assert_eq!(next(&view, Duration::ZERO), Some(vec![0, 1, 3]), "it does not wait for calm");
+        assert_eq!(next(&view, Duration::ZERO, &[3]), Some(vec![0, 1, 3]), "it does not wait for calm");
         assert_eq!(rest(&mut view), [0, 1, 3]);
         set_down(&mut view, 2, Liveness::Live, 0);
         view.nodes[2].draining = true;
-        assert_eq!(next(&view, Duration::from_secs(29)), None);
+        assert_eq!(next(&view, Duration::from_secs(29), &[]), None);
         assert_eq!(rest(&mut view), [0, 1, 2]);
     }
 
@@ -205,6 +214,22 @@ mod tests {
         set_down(&mut view, 1, Liveness::Stopped, 100);
         assert_eq!(rest(&mut view), [0, 1, 2]);
         assert_eq!(rest(&mut View { format_level: 9, ..cluster("aabbcc", &[0, 1, 2]) }), [0, 1, 2]);
+    }
+
+    #[test]
+    fn a_learner_that_keeps_crashing_delays_no_return_of_a_vote_to_its_zone() {
+        let after = |voters, restless| next(&cluster("abcabc", voters), Duration::from_secs(30), restless);
+        assert_eq!(after(&[0, 1, 3], &[5]), Some(vec![0, 1, 2]));
+        assert_eq!(after(&[0, 1, 3], &[2]), Some(vec![0, 1, 5]));
+        assert_eq!([after(&[0, 1, 3], &[2, 5]), after(&[0, 1, 3], &[1]), after(&[0, 1, 5], &[4])], [None, None, None]);
+    }
+
+    #[test]
+    fn a_nofailover_node_gives_back_the_vote_of_a_removed_node() {
+        let mut view = cluster("abccc", &[0, 1, 3]);
+        set_down(&mut view, 2, Liveness::Stopped, 600);
+        view.nodes[3].nofailover = true;
+        assert_eq!(rest(&mut view), [0, 1, 4]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use hotspare_cluster_core::planner::{NodeSurvey, Plan, Survey, plan, shortfall, 
 use hotspare_cluster_core::report::NodeReport;
 use hotspare_cluster_core::state::{Command, NewNode, Partition, Stage, State};
 use hotspare_cluster_core::view::Liveness;
-use hotspare_types::{Epoch, EventId, PartitionId};
+use hotspare_types::{Epoch, EventId, PartitionId, Slot};
 
 use self::schedule::{Schedule, Situation};
 use super::reporting::needs_planner;
@@ -33,6 +33,8 @@ const FORECAST_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Leader {
     since: Option<Moment>,
     calm_since: Moment,
+    /// When each node last appeared or failed.
+    changed_at: BTreeMap<Slot, Moment>,
     ordered_at: BTreeMap<PartitionId, (Epoch, Moment)>,
     /// While a plan is being proposed, the partitions for which it has orders.
     proposing: Option<Vec<PartitionId>>,
@@ -47,7 +49,12 @@ pub(super) struct Leader {
 
 impl Leader {
     /// Restarts the `planner.rebalance_after` timer, because a node appeared or failed.
-    pub(super) fn on_liveness_change(&mut self, now: Moment) {
+    pub(super) fn on_liveness_change(&mut self, slot: &Slot, now: Moment) {
+        self.changed_at.insert(slot.clone(), now);
+        self.end_calm(now);
+    }
+
+    fn end_calm(&mut self, now: Moment) {
         self.calm_since = now;
         self.schedule.on_liveness_change(now);
     }
@@ -117,7 +124,7 @@ impl Leader {
             tracing::info!(term = cx.raft.term, "raft_leadership_won");
             self.since = Some(cx.now);
             self.ordered_at.clear();
-            self.on_liveness_change(cx.now);
+            self.end_calm(cx.now);
         } else if !cx.raft.is_leader && self.since.take().is_some() {
             tracing::info!(term = cx.raft.term, "raft_leadership_lost");
             known.findings = Arc::default();

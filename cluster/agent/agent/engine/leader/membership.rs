@@ -36,12 +36,13 @@ impl Leader {
         }
         self.votes_at = cx.now + RANK_INTERVAL;
         let staying = cx.state.nodes.iter().filter(|(_, node)| node.leaving.is_none() && node.replaces.is_none());
+        self.changed_at.retain(|_, at| cx.now.saturating_sub(*at) < cx.options.tuning.rebalance_after);
         let survey = VoteSurvey {
             view: &status::build(known, cx, None),
             expected_slots: &cx.options.expected_slots,
             candidates: staying.map(|(id, _)| *id).filter(|id| is_fit(known, cx, *id)).collect(),
             leading_for: cx.now.saturating_sub(self.since?),
-            calm_for: cx.now.saturating_sub(self.calm_since),
+            restless: self.changed_at.keys().collect(),
         };
         better_voters(&survey, &cx.options.tuning).map(|voters| MembershipChange::towards(voters, cx.me()))
     }
