@@ -10,7 +10,7 @@ use hotspare_cluster_core::state::State;
 use hotspare_os::{atomic_file, services};
 use hotspare_types::NodeId;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::identity::{self, Identity, Lock};
 use crate::options::Options;
@@ -21,6 +21,8 @@ use crate::transport::{Links, Refusal, RefusalReason};
 const JOBS_MAX: usize = 16;
 /// How often a running Raft proves its disk, and a stopped one is restarted.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A peer of another cluster refuses each second. After this long without a refusal, it has left or has joined this one.
+const FOREIGN_FOR: Duration = Duration::from_secs(10);
 /// A hung disk delays the end of the process by at most this time.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const STOPPED: &str = "this node is shutting down";
@@ -166,17 +168,26 @@ impl Storage {
         let mut checks = interval(CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_error = None;
+        let mut foreign_at = None;
         loop {
             tokio::select! {
                 biased;
                 job = jobs.recv() => match job {
                     Some(Job::Adopt { cluster_id, node_id, done }) => drop(done.send(self.adopt(cluster_id, node_id).await)),
                     Some(Job::SaveFormatLevel) => self.save_format_level().await,
-                    Some(Job::Refused { store_uuid, refusal }) => self.on_refusal(&store_uuid, refusal).await,
+                    Some(Job::Refused { store_uuid, refusal }) => {
+                        if refusal.reason == RefusalReason::ClusterId {
+                            foreign_at = Some(Instant::now());
+                        }
+                        self.on_refusal(&store_uuid, refusal).await;
+                    }
                     Some(Job::Rejoin(done)) => drop(done.send(self.rejoin().await)),
                     Some(Job::Close) | None => return self.stop_raft().await,
                 },
                 _ = checks.tick() => {
+                    if foreign_at.take_if(|at| at.elapsed() >= FOREIGN_FOR).is_some() {
+                        self.publish(|stored| stored.foreign = None);
+                    }
                     let error = self.check_raft().await.err();
                     if error.is_some() && error != last_error {
                         tracing::warn!(error, "raft_not_resumed");

@@ -183,3 +183,30 @@ async fn a_disk_declared_lost_is_replaced_without_waiting() {
     empty.stop().await;
     stop_all(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_stops_advising_a_join_once_the_other_cluster_is_gone() {
+    let folder = tempfile::tempdir().unwrap();
+    let spec = ClusterSpec::new(folder.path(), &["a", "b"], 1);
+    let alone = |slot: &str| {
+        let mut options = spec.options(slot);
+        options.expected_slots = vec![Slot(slot.into())];
+        options.tuning.voters = 1;
+        options
+    };
+    for slot in ["a", "b"] {
+        let mut options = alone(slot);
+        options.seeds = vec![options.listen.clone()];
+        let node = Node::start(options, 1).await.unwrap();
+        wait("it has formed a cluster", || settled(&node.view(), 1, 0).then_some(())).await;
+        node.stop().await;
+    }
+    let a = Node::start(alone("a"), 1).await.unwrap();
+    let b = Node::start(alone("b"), 1).await.unwrap();
+    let advises_join = || a.view().problems.iter().any(|problem| problem.text.contains("join --yes"));
+    wait("it is refused", || advises_join().then_some(())).await;
+    b.stop().await;
+    wait("the advice has ended", || (!advises_join()).then_some(())).await;
+    assert!(a.cluster.rejoin().await.is_err());
+    a.stop().await;
+}
