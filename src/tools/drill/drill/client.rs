@@ -20,6 +20,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// One client for each node. The node that responded last is tried first.
 pub(crate) struct ClusterClient {
+    servers: Vec<String>,
     clients: Vec<Client>,
     first: usize,
 }
@@ -37,7 +38,7 @@ impl ClusterClient {
         let timeout = Timespan::from_ms(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
         let client =
             |server: &String| Client::new(&ClientArgs { servers: vec![server.clone()], timeout, ..args.clone() });
-        Self { clients: args.servers.iter().map(client).collect(), first: 0 }
+        Self { servers: args.servers.clone(), clients: args.servers.iter().map(client).collect(), first: 0 }
     }
 
     pub(super) fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, ClientError> {
@@ -78,6 +79,13 @@ impl ClusterClient {
     ) -> Result<T, ClientError> {
         let body = serde_json::to_string(body).unwrap_or_default();
         self.try_each(|client| client.post(path, &body, id)?.document())
+    }
+
+    /// Turns to the first of these servers that responds, if any does.
+    pub(super) fn prefer(&mut self, servers: &[&String]) {
+        let responds =
+            |index: &usize| servers.contains(&&self.servers[*index]) && self.clients[*index].get("/livez").is_ok();
+        self.first = (0..self.clients.len()).find(responds).unwrap_or(self.first);
     }
 
     /// Sends all requests at the same time, to the node that responded last.

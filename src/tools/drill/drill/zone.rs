@@ -39,6 +39,10 @@ impl Drill<'_, RemoteCluster<'_>> {
         let drill = self.target.lease.drill;
         let requests =
             Vec::from_iter(victim.slots().into_iter().map(|slot| Inject { drill, slot, fault: fault.clone() }));
+        // A victim could fail before it has relayed all responses.
+        let survivors =
+            self.status.nodes.iter().filter(|node| requests.iter().all(|request| request.slot != node.slot));
+        self.target.operations.prefer(&Vec::from_iter(survivors.filter_map(|node| node.http_address.as_ref())));
         let start = Instant::now();
         self.reader.tracker().begin(start);
         let responses: Vec<InjectResponse> = self.target.operations.post_together(Inject::PATH, &requests)?;
