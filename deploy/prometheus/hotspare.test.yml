@@ -712,6 +712,18 @@ tests:
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareFailoverSlow",alertstate="firing"}', eval_time: 150s}
       - {expr: 'ALERTS{alertname="HotspareFailoverSlow",alertstate="firing"}', eval_time: 250s, exp_samples: [{labels: 'ALERTS{alertname="HotspareFailoverSlow",alertstate="firing",cluster="a",reason="process_dead",severity="warning"}', value: 1}]}
+  - name: 'HotspareFailoverSlow keeps the objectives while no leader is scraped, and has its own for a stall'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s2"}', values: '1x20'}
+      - {series: 'hotspare_availability_ratio{cluster="a",slot="s2"}', values: '1x20'}
+      - {series: 'hotspare_failover_objective_seconds{cluster="a",slot="s1",failure="killed"}', values: '5x5 stale'}
+      - {series: 'hotspare_failover_objective_seconds{cluster="a",slot="s1",failure="stalled"}', values: '5.6x5 stale'}
+      - {series: 'hotspare_failover_recent_seconds{cluster="a",slot="s2",reason="process_dead",statistic="max_15m"}', values: '1x20'}
+      - {series: 'hotspare_failover_recent_seconds{cluster="a",slot="s2",reason="stalled",statistic="max_15m"}', values: '5.2x12 6x7'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareFailoverSlow",alertstate="firing"}', eval_time: 100s}
+      - {expr: 'ALERTS{alertname="HotspareFailoverSlow",alertstate="firing"}', eval_time: 190s, exp_samples: [{labels: 'ALERTS{alertname="HotspareFailoverSlow",alertstate="firing",cluster="a",reason="stalled",severity="warning"}', value: 1}]}
   - name: 'HotspareFailoverSlow keeps firing when the nodes restart without a quorum, and so without history or objectives'
     interval: 10s
     input_series:

@@ -20,10 +20,11 @@ groups:
       - record: cluster_partition:hotspare_standby_lag_seconds:max
         expr: |
           max by (cluster, partition) (hotspare_standby_lag_seconds)
-      # failover.objective and failover.objective_silent. Only a Raft leader with a quorum exports them. Without one, the defaults apply.
+      # failover.objective and failover.objective_silent. Only a Raft leader with a quorum exports them. Without one, the last values or the defaults apply.
       - record: cluster_failure:hotspare_failover_objective_seconds:max
         expr: |
           max by (cluster, failure) (hotspare_failover_objective_seconds)
+          or max by (cluster, failure) (last_over_time(hotspare_failover_objective_seconds[20m]))
           or label_replace(clamp(max by (cluster) (hotspare_raft_has_leader), 0.25, 0.25), "failure", "killed", "", "")
           or label_replace(clamp(max by (cluster) (hotspare_raft_has_leader), 0.6, 0.6), "failure", "silent", "", "")
       - record: cluster_reason:hotspare_failover_duration_seconds:max15m
@@ -169,7 +170,9 @@ groups:
           (
             cluster_reason:hotspare_failover_duration_seconds:max15m_without_drills{reason="process_dead"}
               - on (cluster) group_left cluster_failure:hotspare_failover_objective_seconds:max{failure="killed"} > 0
-            or cluster_reason:hotspare_failover_duration_seconds:max15m_without_drills{reason!="process_dead"}
+            or cluster_reason:hotspare_failover_duration_seconds:max15m_without_drills{reason="stalled"}
+              - on (cluster) group_left cluster_failure:hotspare_failover_objective_seconds:max{failure="stalled"} > 0
+            or cluster_reason:hotspare_failover_duration_seconds:max15m_without_drills{reason!~"process_dead|stalled"}
               - on (cluster) group_left cluster_failure:hotspare_failover_objective_seconds:max{failure="silent"} > 0
           )
         labels: {severity: warning}
