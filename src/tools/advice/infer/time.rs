@@ -220,7 +220,9 @@ fn candidates<'f>(
         let needs_month_names = stats.times.saturating_sub(month_names) * 2 <= texts;
         let dates =
             view.bodies.iter().filter_map(|body| Some((device_of(body), body.record_index, body.at(from, pointer)?)));
-        if needs_month_names && is_constant_per_device(dates) {
+        // A sample of a large fleet has no device twice. Then only the name or the Kafka timestamps can vouch for the date.
+        let is_doubtful = rank >= UNKNOWN_RANK && is_near == Some(false);
+        if needs_month_names && is_constant_per_device(dates).unwrap_or(is_doubtful) {
             return None;
         }
         let is_metadata = field.is_in_array || names::is_about_message(pointer);

@@ -155,9 +155,10 @@ impl Sheet {
 
     /// Whether some device has several rows, and the column changes for no device. The columns `devices` name the device.
     pub(super) fn is_constant(&self, index: usize, devices: &[usize]) -> bool {
-        is_constant_per_device(self.rows().enumerate().map(|(number, (_, cells))| {
+        let values = self.rows().enumerate().map(|(number, (_, cells))| {
             (Vec::from_iter(devices.iter().map(|column| cells[*column])), number, cells[index])
-        }))
+        });
+        is_constant_per_device(values) == Some(true)
     }
 
     /// Converts a column to ISO 8601 or Unix times. A date takes its time of day from the only column that has one.
