@@ -292,7 +292,8 @@ class Alarms:
                 self._judge_reading(subject, rule, reading, previous)
         subject.labels = labels
         if order in FOLLOWED:
-            subject.followed, subject.unfollowed = reading, Unfollowed()
+            subject.unfollowed = subject.unfollowed.after(order, previous, reading, subject.metric is None)
+            subject.followed = reading
             subject.renew([""], renewed_ms)
         self._drop_admissions(subject)
 

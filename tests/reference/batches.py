@@ -15,16 +15,25 @@ def in_order(found: list[Candidate], rules: Input, record: Record, arrival_ms: i
     """Each series keeps its places, and fills them in the order of its times."""
     ordered = list(found)
     for own in _places_by_series(found):
+        times: dict[int, int] = {}
+        replaced = set()
+        for place in own:
+            sent_ms = found[place].time_ms
+            if not isinstance(sent_ms, Refused) and not isinstance(time_ms := plausible(rules, record, sent_ms), Refused):
+                times[place] = time_ms
+                replaced |= {place} if is_replaced(rules, record, sent_ms) else set()
+        is_newest_first = len(times) == len(own) > 2 and not replaced and all(one > other for one, other in pairwise(times.values()))
         counts_as: dict[int, float] = {}
         following = float("inf")
         for place in reversed(own):
-            sent_ms = found[place].time_ms
-            if not isinstance(sent_ms, Refused) and not isinstance(time_ms := plausible(rules, record, sent_ms), Refused):
-                is_trusted = time_ms <= arrival_ms + STEP_MIN_MS and not is_replaced(rules, record, sent_ms)
-                following = time_ms if is_trusted else min(time_ms, following)
+            if place in times:
+                is_trusted = is_newest_first or (times[place] <= arrival_ms + STEP_MIN_MS and place not in replaced)
+                following = times[place] if is_trusted else min(times[place], following)
             counts_as[place] = following
-        for place, source in zip(own, sorted(own, key=counts_as.__getitem__), strict=True):
-            ordered[place] = found[source]
+        sources = sorted(own, key=counts_as.__getitem__)
+        if sources != own:
+            for place, source in zip(own, sources, strict=True):
+                ordered[place] = replace(found[source], reordered_until=max(times.values()))
     return ordered
 
 

@@ -23,7 +23,8 @@ class Latest:
             if last and reading.time_ms < last.time_ms:
                 self.passed_over[reading.metric] = reading
             return None, {}
-        earlier = self.unfollowed.pop(reading.metric).times
+        earlier = self.unfollowed[reading.metric].times
+        self.unfollowed[reading.metric] = self.unfollowed[reading.metric].after(order, last, reading, is_device=False)
         self.passed_over.pop(reading.metric, None)
         if last and order == "stuck" and is_waiting:
             reading = reading._replace(arrival_ms=last.arrival_ms)

@@ -21,6 +21,7 @@ class Seen(NamedTuple):
     plausible_until: float  # a later time is ahead
     is_missing: bool
     is_untimed: bool
+    reordered_until: float = float("-inf")
 
     def elapsed(self, earlier: "Seen") -> int:
         return max(self.arrival_ms - earlier.arrival_ms, 0)
@@ -47,6 +48,12 @@ class Unfollowed:
         order = self._order_of_older(last, reading, is_device)
         return "old" if order == "repeated" and has_new_value else order
 
+    def after(self, order: Order, last: Seen | None, reading: Seen, is_device: bool) -> "Unfollowed":
+        """What is left once the reading is followed."""
+        if order != "next" or is_device or reading.reordered_until < reading.time_ms or not last or not self.anchor:
+            return Unfollowed()
+        return self if self.anchor.arrival_ms == reading.arrival_ms and self.anchor.time_ms < last.time_ms else Unfollowed()
+
     def _order_of_older(self, last: Seen, reading: Seen, is_device: bool) -> Order:
         if reading.time_ms == last.time_ms:
             self.anchor = self.anchor and reading
@@ -54,7 +61,8 @@ class Unfollowed:
         lead_ms = last.time_ms - reading.arrival_ms
         if lead_ms > STEP_MIN_MS and abs(reading.time_ms - reading.arrival_ms) < lead_ms // 2:
             return "step"
-        self.anchor = self.anchor or reading
+        if self.anchor is None or (not is_device and reading.reordered_until >= last.time_ms):
+            self.anchor = reading
         if (elapsed_ms := reading.elapsed(self.anchor)) >= STEP_MIN_MS:
             advance_ms = reading.time_ms - self.anchor.time_ms
             if 0 < advance_ms <= 2 * elapsed_ms or (advance_ms == 0 and not is_device and reading.value != self.anchor.value):

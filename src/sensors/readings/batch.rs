@@ -10,7 +10,7 @@ use std::hash::{BuildHasher as _, RandomState};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::mapping::evidence::copies::{Content, Copies, RETAINED_MAX, Texts};
+use crate::mapping::evidence::copies::{Content, Copies, Entry, RETAINED_MAX, Texts};
 use crate::{Candidate, Input, InputRecord, Reader};
 
 /// How the readings of a record are ordered.
@@ -69,11 +69,14 @@ impl Batch {
     }
 
     /// For each place in the record, the index of the entry that takes it. A series keeps the places that it has.
-    fn order(&self, trusted_until_ms: i64) -> Vec<usize> {
+    fn order(&mut self, trusted_until_ms: i64) -> Vec<usize> {
         let entries = self.copies.entries();
         let mut order = Vec::from_iter(0..entries.len());
         let mut by_time = Vec::new();
+        let mut reordered = Vec::new();
         self.for_each_series(|places| {
+            let series = places.iter().map(|index| &entries[*index]);
+            let trusted_until_ms = if is_newest_first(series.clone()) { i64::MAX } else { trusted_until_ms };
             let mut next_ms = i64::MAX;
             for &index in places.iter().rev() {
                 let entry = &entries[index];
@@ -87,7 +90,15 @@ impl Batch {
             for (place, (_, index)) in places.iter().zip(by_time.drain(..)) {
                 order[*place] = index;
             }
+            if places.iter().any(|place| order[*place] != *place)
+                && let Some(newest_ms) = series.filter(|entry| entry.has_time()).map(|entry| entry.time_ms).max()
+            {
+                reordered.extend(places.iter().map(|index| (*index, newest_ms)));
+            }
         });
+        for (index, newest_ms) in reordered {
+            self.copies.set_reordered(index, newest_ms);
+        }
         order
     }
 
@@ -99,6 +110,13 @@ impl Batch {
         }
         self.copies.clear();
     }
+}
+
+/// A corrected clock explains one fall, but not a fall at each of several readings.
+fn is_newest_first<'a>(series: impl ExactSizeIterator<Item = &'a Entry> + Clone) -> bool {
+    series.len() > 2
+        && series.clone().all(|entry| entry.has_time() && !entry.is_time_replaced)
+        && series.is_sorted_by(|one, next| one.time_ms > next.time_ms)
 }
 
 #[cold]

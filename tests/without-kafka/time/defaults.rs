@@ -243,3 +243,71 @@ fn only_a_device_without_any_value_is_named() {
     }
     assert_eq!(partition.active.device_troubles().valueless.unwrap().examples, ["broken"]);
 }
+
+const WARM: &str =
+    "[[alarm]]\nname = 'warm'\nraise = 'value > 0'\n[[alarm]]\nname = 'held'\nraise = 'latest.value > 0'\n";
+
+/// A logger uploads these minutes of its own clock, with their values, and the active fails over afterwards.
+fn upload(partition: &mut Partition, minute: i64, readings: impl Iterator<Item = (i64, i64)>) {
+    partition.wait_until(minute);
+    let reading = |(minute, value)| serde_json::json!({"device_id": "a", "ts": ms(minute), "value": value});
+    partition.read(ms(minute), &serde_json::Value::from_iter(readings.map(reading)).to_string());
+    partition.fail_over();
+}
+
+fn logger() -> Partition {
+    Partition::new(&format!("records = ''\n{WARM}"), RULES_VERSION)
+}
+
+#[test]
+fn a_clock_that_is_set_back_within_a_batch_hides_no_alarm_of_the_next() {
+    for back in [150, 400 * 24 * 60] {
+        let mut partition = logger();
+        for end in (60..=300).step_by(60) {
+            let reading = |minute| (if minute >= 150 { minute - back } else { minute }, i64::from(minute == 200));
+            upload(&mut partition, end, (end - 50..=end).step_by(10).map(reading));
+        }
+        let wanted = format!("raised {}, cleared {}", 200 - back, 210 - back);
+        assert_eq!(["warm", "held"].map(|rule| partition.timeline(rule)), [&*wanted; 2]);
+    }
+}
+
+#[test]
+fn old_readings_beside_a_new_one_are_no_step_of_the_clock() {
+    // Repetitions in both orders, and a backlog that is sent at the pace of the real time.
+    for ages in [&[0, 10, 20, 30][..], &[0, 30, 20, 10], &[0, 100], &[0, 110, 100]] {
+        let mut partition = logger();
+        for now in (200..400).step_by(10) {
+            upload(&mut partition, now, ages.iter().map(|age| (now - age, i64::from(now - age == 250))));
+        }
+        assert_eq!(["warm", "held"].map(|rule| partition.timeline(rule)), ["raised 250, cleared 260"; 2], "{ages:?}");
+    }
+}
+
+#[test]
+fn a_batch_that_lists_its_newest_reading_first_may_have_a_fast_clock() {
+    for (lead, interval) in [(1, 10), (4, 1)] {
+        let mut partition = logger();
+        for end in [60, 120, 180] {
+            upload(&mut partition, end, (0..6).map(|step| (end + lead - interval * step, i64::from(step == 1))));
+        }
+        assert_eq!(["warm", "held"].map(|rule| partition.event_count(rule, "a")), [6; 2], "{lead} minutes ahead");
+    }
+}
+
+#[test]
+fn partial_windows_blind_no_rule_for_long() {
+    let year = 365 * 24 * 60;
+    for (limits, behind) in [("", year), ("limits.max_future = '30d'\n", 0)] {
+        let rule = "[window]\nsize = '10m'\n[[alarm]]\nname = 'hot'\nraise = 'window.max > 0'";
+        let mut partition = Partition::new(&format!("{limits}{rule}"), RULES_VERSION);
+        partition.is_append_time = true;
+        partition.start_on_cut_input(BEGIN_MS - 6 * DAY_MS);
+        for minute in 0..40 {
+            partition.wait_until(minute);
+            partition.send("a", ms(minute - behind), 1.0);
+            assert_eq!(partition.event_count("hot", "a"), usize::from(minute >= 35), "minute {minute}");
+        }
+        assert!(partition.outputs.iter().all(|output| output["partial"] == true));
+    }
+}

@@ -179,6 +179,11 @@ impl Partition {
         self.commit();
     }
 
+    pub fn start_on_cut_input(&mut self, written_ms: i64) {
+        self.commit();
+        self.switch(self.active.plan_cut_input(self.next, Some(written_ms), self.now_ms).unwrap());
+    }
+
     pub fn upgrade(&mut self) {
         self.commit();
         self.switch(self.active.plan_upgrade(self.next).unwrap().unwrap().settings.unwrap());

@@ -106,6 +106,15 @@ fn a_topic_is_not_silent_without_timeouts_or_steady_traffic() {
 }
 
 #[test]
+fn the_default_idle_close_does_not_hide_a_silent_topic() {
+    let door = "[[alarm]]\nname = 'open'\nraise = 'value == 2'\nfor = '10m'";
+    let mut partition = Partition::new(&format!("max_outage = '6h'\n{door}"), RULES_VERSION);
+    feed(&mut partition, &["a"], 0..20);
+    partition.wait_until(25);
+    assert!(partition.silence.is_some());
+}
+
+#[test]
 fn the_first_idle_close_counts_from_its_change_although_log_time_is_behind() {
     let mut partition = Partition::new(&GUIDE.replace("1h", "off"), RULES_VERSION);
     for minute in 0..200 {

@@ -52,6 +52,12 @@ impl Candidate<'_> {
         }
     }
 
+    /// The newest time of the candidate's series in the record, if the record lists that series in another order. Otherwise `i64::MIN`.
+    #[inline(always)]
+    pub fn reordered_until_ms(&self) -> i64 {
+        if let Evidence::Copied(copied) = &self.evidence { copied.entry.reordered_until_ms } else { i64::MIN }
+    }
+
     /// The index of the first label of a reading whose expression has failed.
     #[inline(always)]
     pub fn failed_label(&self) -> Option<usize> {

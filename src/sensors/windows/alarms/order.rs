@@ -25,6 +25,8 @@ pub(crate) struct Heard<'a> {
     pub(crate) is_missing: bool,
     /// Whether the reading's time was rejected, so that its arrival stands in.
     pub(crate) is_untimed: bool,
+    /// See [`hotspare_readings::Candidate::reordered_until_ms`].
+    pub(crate) reordered_until_ms: i64,
 }
 
 /// The newest reading.
@@ -111,10 +113,20 @@ impl Heard<'_> {
                 }
             }
         };
-        if order.is_followed() {
+        if order.is_followed() && !(order == Order::Next && !is_device && self.keeps_anchor(last, disorder.as_deref()))
+        {
             *disorder = self.is_untimed.then(|| Box::new(Disorder { is_untimed: true, ..Disorder::default() }));
         }
         order
+    }
+
+    /// A clock may be set back within a batch. Its new times are then sorted first, and the old ones must not erase their anchor.
+    #[inline]
+    fn keeps_anchor(&self, last: Option<Followed>, disorder: Option<&Disorder>) -> bool {
+        let (Some(last), Some(Disorder { behind: Some(Behind { anchor, .. }), .. })) = (last, disorder) else {
+            return false;
+        };
+        self.reordered_until_ms > i64::MIN && anchor.arrival_ms == self.arrival_ms && anchor.time_ms < last.time_ms
     }
 
     fn order_of_older(&self, last: Followed, disorder: &mut Option<Box<Disorder>>, is_device: bool) -> Order {
@@ -127,7 +139,15 @@ impl Heard<'_> {
         } else if lead_ms > STEP_MIN_MS && this.time_ms.abs_diff(this.arrival_ms) < lead_ms.unsigned_abs() / 2 {
             Order::Stepped
         } else {
-            disorder.get_or_insert_default().note_behind(this, is_device)
+            let disorder = disorder.get_or_insert_default();
+            // The record also has a time of the old clock, so an earlier anchor proves nothing.
+            if let Some(behind) = &mut disorder.behind
+                && !is_device
+                && self.reordered_until_ms >= last.time_ms
+            {
+                behind.anchor = this;
+            }
+            disorder.note_behind(this, is_device)
         };
         let has_new_value = is_device
             && this.arrival_ms != last.arrival_ms

@@ -6,6 +6,7 @@ use hotspare_types::sensors::CutInput;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Change, Settings, WindowSettings};
+use crate::aggregates::Bounds;
 use crate::window::Shape;
 
 impl Settings {
@@ -29,6 +30,12 @@ impl Settings {
         // A deleted reading may have begun the session earlier.
         let gap_ms = if let Shape::Session { gap_ms } = window.shape { gap_ms } else { 0 };
         Some(until_ms.is_some_and(|until_ms| start_ms.saturating_sub(gap_ms) <= until_ms))
+    }
+
+    /// A partial window that a reading closes after this log time belongs to a clock that is behind, and so has begun after the cut.
+    pub(crate) fn partial_closes_by_ms(&self, window: &WindowSettings, bounds: Bounds) -> i64 {
+        let open_ms = bounds.end_ms.saturating_sub(bounds.start_ms).saturating_add(window.grace_ms);
+        self.cut_input.map_or(i64::MAX, |cut| cut.started_ms.saturating_add(open_ms.saturating_mul(2)))
     }
 
     /// `written_ms` is when the first record after the deleted ones was written, if this partition has lost any.

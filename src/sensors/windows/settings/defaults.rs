@@ -14,7 +14,7 @@ const GRACE: Timespan = Timespan::from_secs(5 * 60);
 /// The default grace keeps at most this many ended windows of a series open.
 const GRACE_WINDOWS_MAX: u64 = 5;
 /// Longer than any month, so that a monthly upload finds its last window open.
-const IDLE_CLOSE: &str = "35d";
+pub(super) const IDLE_CLOSE: Timespan = Timespan::from_secs(35 * 86_400);
 const NO_GRACE: &str = "0s";
 const OFF: &str = "off";
 
@@ -27,8 +27,9 @@ impl WindowSection {
     }
 
     /// `retention` closes the windows itself. `fill` and `idle_close_early` are refused without a written `idle_close`.
-    fn default_idle_close(&self) -> &'static str {
-        if self.retention != OFF || self.fill.is_some() || self.idle_close_early { OFF } else { IDLE_CLOSE }
+    fn default_idle_close(&self) -> String {
+        let is_off = self.retention != OFF || self.fill.is_some() || self.idle_close_early;
+        if is_off { OFF.to_owned() } else { IDLE_CLOSE.to_string() }
     }
 }
 
@@ -37,7 +38,7 @@ impl WindowsSection {
         let mut windows = self.clone();
         for window in &mut windows.0 {
             window.grace = window.grace.take().or_else(|| Some(window.default_grace()));
-            window.idle_close = window.idle_close.take().or_else(|| Some(window.default_idle_close().to_owned()));
+            window.idle_close = window.idle_close.take().or_else(|| Some(window.default_idle_close()));
         }
         windows
     }

@@ -1,5 +1,6 @@
 //! The intervals that follow from the configured timeouts. SEMANTICS 7.
 
+use super::defaults::IDLE_CLOSE;
 use super::{Emit, Settings};
 use crate::alarms::Kind;
 
@@ -26,12 +27,14 @@ impl Settings {
         (timeouts_ms.min().unwrap_or(i64::MAX) / 60).clamp(Self::TIME_STEP_MIN_MS, Self::TIME_STEP_MAX_MS)
     }
 
-    /// The shortest silence of a device that has an effect. `for` says little about how often devices send, so it counts last.
+    /// The shortest silence of a device that has an effect. `for` says little about how often devices send, and a timeout as long as the
+    /// default of `idle_close` says nothing, so they count last.
     pub(crate) fn shortest_silence_ms(&self) -> Option<i64> {
-        let silences_ms = self.window_timeouts_ms().chain(self.alarms.silences_ms());
-        silences_ms
-            .min()
-            .or_else(|| self.alarms.waits_ms(Kind::Readings).chain(self.alarms.waits_ms(Kind::Latest)).min())
+        let silence_ms = self.window_timeouts_ms().chain(self.alarms.silences_ms()).min();
+        if silence_ms.is_some_and(|ms| ms < IDLE_CLOSE.as_ms().cast_signed()) {
+            return silence_ms;
+        }
+        self.alarms.waits_ms(Kind::Readings).chain(self.alarms.waits_ms(Kind::Latest)).min().or(silence_ms)
     }
 
     /// A longer time in which no active has watched the input is an outage. `None` if no timeout depends on outages.

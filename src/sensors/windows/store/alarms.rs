@@ -116,6 +116,12 @@ impl AlarmState {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ClosedBy {
+    Reading,
+    Timer,
+}
+
 /// The value of a changelog record, with the subject that it encodes.
 pub(crate) struct DecodedSubject<'a> {
     pub(crate) value: &'a [u8],
@@ -171,11 +177,11 @@ impl AlarmRunner<'_> {
             SubjectKey::named_by(candidate).for_each(|key| self.note_record(key, outcome == Outcome::Counted));
         }
         match &candidate.reading {
-            Ok(reading) => self.show_reading(reading, outcome),
+            Ok(reading) => self.show_reading(reading, outcome, candidate.reordered_until_ms()),
             Err(_) => self.show_incomplete(candidate, outcome),
         }
         if !self.open.closed_windows.is_empty() {
-            self.show_closed_windows(self.time.arrival_ms());
+            self.show_closed_windows(self.time.arrival_ms(), ClosedBy::Reading);
         }
         (self.open.alarms.len() - events) as u64
     }
@@ -207,15 +213,16 @@ impl AlarmRunner<'_> {
             is_duplicate: outcome == Outcome::Duplicate,
             is_missing: false,
             is_untimed: false,
+            reordered_until_ms: i64::MIN,
         }
     }
 
     #[inline(always)]
-    fn show_reading(&mut self, reading: &Reading<'_>, outcome: Outcome) {
+    fn show_reading(&mut self, reading: &Reading<'_>, outcome: Outcome, reordered_until_ms: i64) {
         if matches!(outcome, Outcome::Rejected(_)) {
             self.count_ignored(Some(reading.metric));
         } else {
-            self.hear(&self.heard(reading, outcome), outcome);
+            self.hear(&Heard { reordered_until_ms, ..self.heard(reading, outcome) }, outcome);
         }
     }
 
@@ -329,8 +336,12 @@ impl AlarmRunner<'_> {
 
     /// Judges the windows that have just closed.
     #[inline]
-    pub(crate) fn show_closed_windows(&mut self, now_ms: i64) {
+    pub(crate) fn show_closed_windows(&mut self, now_ms: i64, closed_by: ClosedBy) {
+        let is_live = closed_by == ClosedBy::Reading && !self.time.is_history();
         while let Some(window) = self.open.closed_windows.pop_front() {
+            if window.skipped_until_ms.is_some_and(|until_ms| !is_live || now_ms <= until_ms) {
+                continue;
+            }
             let subjects = &mut self.state.subjects;
             let id = subjects.find(window.key()).unwrap_or_else(|| subjects.insert(window.key()));
             let is_new = subjects.get(id).is_none();

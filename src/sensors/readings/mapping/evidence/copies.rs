@@ -45,6 +45,8 @@ pub(crate) struct Entry {
     /// Whether the record's timestamp stands in for an implausible time.
     pub(crate) is_time_replaced: bool,
     pub(crate) is_listed_as_missing: bool,
+    /// See [`Candidate::reordered_until_ms`].
+    pub(crate) reordered_until_ms: i64,
     value: f64,
     identity: Option<Identity>,
     since_ms: i64,
@@ -152,6 +154,7 @@ impl Copies {
             is_time_replaced: false,
             is_listed_as_missing: matches!(content, Content::NoValue | Content::NoTimeOrValue)
                 && candidate.is_listed_as_missing(),
+            reordered_until_ms: i64::MIN,
             value: reading.value,
             identity: reading.identity,
             since_ms: reading.since_ms,
@@ -189,6 +192,10 @@ impl Copies {
 
     pub(crate) fn set_time(&mut self, index: usize, time_ms: i64) {
         self.entries[index].time_ms = time_ms;
+    }
+
+    pub(crate) fn set_reordered(&mut self, index: usize, until_ms: i64) {
+        self.entries[index].reordered_until_ms = until_ms;
     }
 
     pub(crate) fn series_of(&self, entry: &Entry) -> (&[u8], usize) {

@@ -19,6 +19,8 @@ pub(crate) struct ClosedWindow {
     bounds: Bounds,
     pub(crate) labels: Box<[u8]>,
     numbers: Vec<(CompactString, f64)>,
+    /// Rules skip a partial window, unless a reading closes it after this log time.
+    pub(crate) skipped_until_ms: Option<i64>,
 }
 
 fn rules_on<'a>(
@@ -47,6 +49,7 @@ impl ClosedWindow {
             bounds: view.bounds,
             labels: view.labels().into(),
             numbers: numbers.collect(),
+            skipped_until_ms: None,
         })
     }
 

@@ -22,6 +22,7 @@ pub(super) struct Noted {
     is_untimed: bool,
     /// Whether the device has said that it has no value.
     is_missing: bool,
+    reordered_until_ms: i64,
 }
 
 /// Gives the readings of one series times that never fall, so that they keep their order among those of other series.
@@ -55,11 +56,11 @@ impl AlarmRunner<'_> {
             },
         };
         if !is_missing || (self.settings.alarms().lets_expire(reading.metric) && candidate.is_listed_as_missing()) {
-            self.note_reading(&reading, is_untimed, is_missing);
+            self.note_reading(&reading, is_untimed, is_missing, candidate.reordered_until_ms());
         }
     }
 
-    fn note_reading(&mut self, reading: &Reading<'_>, is_untimed: bool, is_missing: bool) {
+    fn note_reading(&mut self, reading: &Reading<'_>, is_untimed: bool, is_missing: bool, reordered_until_ms: i64) {
         let Reading { device, metric, time_ms, value, labels, .. } = *reading;
         let Some(metric) = self.settings.alarms().latest_index(metric) else { return };
         self.state.noted.push(Noted {
@@ -71,13 +72,14 @@ impl AlarmRunner<'_> {
             step_ms: time_ms,
             is_untimed,
             is_missing,
+            reordered_until_ms,
         });
     }
 
     /// Shows a reading to all rules, as if it were a record of its own.
     pub(crate) fn show_alone(&mut self, reading: &Reading<'_>, outcome: Outcome) {
-        self.show_reading(reading, outcome);
-        self.note_reading(reading, false, false);
+        self.show_reading(reading, outcome, i64::MIN);
+        self.note_reading(reading, false, false, i64::MIN);
         self.show_noted();
     }
 
@@ -109,7 +111,9 @@ impl AlarmRunner<'_> {
             for step in readings.chunk_by(|one, other| one.step_ms == other.step_ms) {
                 let mut readers = 0;
                 let mut withdrawn_ms = i64::MIN;
-                for &Noted { metric, time_ms, value, ref labels, is_untimed, is_missing, .. } in step {
+                for &Noted { metric, time_ms, value, ref labels, is_untimed, is_missing, reordered_until_ms, .. } in
+                    step
+                {
                     let metric = alarms.latest_metrics().nth(metric).unwrap_or_default();
                     let reading =
                         &Reading { device, metric, time_ms, value, identity: None, labels, since_ms: i64::MIN };
@@ -121,6 +125,7 @@ impl AlarmRunner<'_> {
                         is_duplicate: false,
                         is_missing,
                         is_untimed,
+                        reordered_until_ms,
                     };
                     if is_missing {
                         let changed = watch.withdraw(heard);

@@ -8,6 +8,7 @@ use super::Engine;
 use crate::alarms::Deadline;
 use crate::changelog::{Fact, SeriesMetadata};
 use crate::settings::Settings;
+use crate::store::alarms::ClosedBy;
 use crate::store::ids::SeriesId;
 use crate::store::series::deadlines::{ExpiryAction, LEAP_WAIT_MS, deadlines};
 use crate::store::series::definition::Definition;
@@ -71,7 +72,7 @@ impl Engine {
             Expiry::Series(id, action, due_ms) => {
                 self.touch_series(id, settings);
                 self.expire(id, settings, action);
-                self.alarm_runner(settings).show_closed_windows(due_ms);
+                self.alarm_runner(settings).show_closed_windows(due_ms, ClosedBy::Timer);
             }
             Expiry::Subject(id, deadline, due_ms) => self.alarm_runner(settings).pass_deadline(id, deadline, due_ms),
         }

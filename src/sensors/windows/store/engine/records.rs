@@ -14,6 +14,7 @@ use super::overdue::Dependencies;
 use crate::alarms::STEP_MIN_MS;
 use crate::changelog::UnfinishedRecord;
 use crate::settings::Settings;
+use crate::store::alarms::ClosedBy;
 
 impl Engine {
     /// Applies a record, or its next part of up to `windows_max` outputs.
@@ -205,7 +206,7 @@ impl Engine {
             self.record.part.revisions = unfinished.revisions;
             self.follow_watermark(id, settings, &unfinished.metric, unfinished.folds);
             let arrival_ms = self.time.arrival_ms();
-            self.alarm_runner(settings).show_closed_windows(arrival_ms);
+            self.alarm_runner(settings).show_closed_windows(arrival_ms, ClosedBy::Reading);
         }
     }
 }

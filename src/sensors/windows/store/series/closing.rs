@@ -115,8 +115,14 @@ impl Series {
             WindowView { totals: totals.as_ref(), is_final: true, ..self.view(definition, partition, window, content) };
         open.emit(self.device(), |text| definition.settings.output().format.write(text, &view));
         counters.windows_final += 1;
-        if !definition.settings.alarms().is_empty() && view.is_partial != Some(true) {
-            open.closed_windows.extend(ClosedWindow::of(definition.settings.alarms(), definition.index, &view));
+        let settings = definition.settings;
+        if !settings.alarms().is_empty()
+            && let Some(mut closed) = ClosedWindow::of(settings.alarms(), definition.index, &view)
+        {
+            if view.is_partial == Some(true) {
+                closed.skipped_until_ms = Some(settings.partial_closes_by_ms(definition.window, window));
+            }
+            open.closed_windows.push_back(closed);
         }
         if self.has_entry {
             self.metadata.close(definition.index, window.end_ms, last);
