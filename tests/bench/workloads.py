@@ -94,18 +94,19 @@ def meter_record(device: str, time_ms: int, values: Sequence[float], _: random.R
     )
 
 
-# A record's device, time and values, and whether it is the device's last. The last one closes all earlier windows.
+# A record's device, time and values, and whether it is among the device's last ones, which close all earlier windows.
+# There are two of them, because a leap in a backlog counts only once the next reading agrees with it.
 Schedule = Iterator[tuple[int, int, list[float], bool]]
 
 
 def sensors(records: int, metrics: int, chance: random.Random) -> Schedule:
-    regular = records - DEVICES
+    regular = records - 2 * DEVICES
     span_ms = regular * WINDOW_MS // (DEVICES * RECORDS_PER_WINDOW)
     end_ms = int(time.time()) // 3600 * HOUR_MS - HOUR_MS
     for number in range(records):
         is_last = number >= regular
         device, time_ms = (
-            (number - regular, end_ms + 3 * WINDOW_MS)
+            ((number - regular) % DEVICES, end_ms + 3 * WINDOW_MS + number - regular)
             if is_last
             else (chance.randrange(DEVICES), end_ms - span_ms + number * span_ms // regular)
         )
@@ -114,11 +115,11 @@ def sensors(records: int, metrics: int, chance: random.Random) -> Schedule:
 
 def meters(records: int, _: int, chance: random.Random) -> Schedule:
     midnight_ms, order, totals = int(time.time()) // 86_400 * DAY_MS - DAY_MS, chance.sample(range(METERS), METERS), [0.0] * METERS
-    step_ms = HOUR_MS // 4 // METERS
+    step_ms, regular = HOUR_MS // 4 // METERS, records - 2 * METERS
     for number in range(records):
-        device, is_last, power = order[number % METERS], number >= records - METERS, 230 * chance.randrange(64) / 4
+        device, is_last, power = order[number % METERS], number >= regular, 230 * chance.randrange(64) / 4
         totals[device] += power / 4
-        yield device, midnight_ms + (HOUR_MS if is_last else (number - records + METERS) * step_ms), [totals[device], power], is_last
+        yield device, midnight_ms + (number - regular) * step_ms + is_last * HOUR_MS, [totals[device], power], is_last
 
 
 def meter_results(device: str, sent: Sequence[tuple[int, Sequence[float]]], size_ms: int) -> Iterator[tuple[Window, float]]:
@@ -131,14 +132,14 @@ def meter_results(device: str, sent: Sequence[tuple[int, Sequence[float]]], size
         until_ms = min(to_ms, from_ms + HOLD_MS)
         for number in range(from_ms // size_ms, (until_ms - 1) // size_ms + 1):
             held[number].append((power, min(until_ms, (number + 1) * size_ms) - max(from_ms, number * size_ms)))
-    for number in {time_ms // size_ms for time_ms, _ in sent[:-1]}:
+    for number in {time_ms // size_ms for time_ms, _ in sent[:-2]}:
         span = (number * size_ms, (number + 1) * size_ms)
         yield (device, "energy", *span), used[number]
         yield (device, "power", *span), sum(power * ms for power, ms in held[number]) / sum(ms for _, ms in held[number])
 
 
-# As in the peers and in the expected results, only readings close these windows.
-MINUTES = '[window]\ngrace = "1m"\nidle_close = "off"'
+# The grace is that of the peers.
+MINUTES = '[window]\ngrace = "1m"'
 
 
 @dataclass(frozen=True)
@@ -210,7 +211,7 @@ PLAIN_METERS = Workload(
     "/ts",
     "",
     "",
-    HOURS_AND_DAYS.format('idle_close = "off"\n'),
+    HOURS_AND_DAYS.format(""),
     (HOUR_MS, DAY_MS),
     meters,
 )
