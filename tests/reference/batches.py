@@ -23,13 +23,15 @@ def in_order(found: list[Candidate], rules: Input, record: Record, arrival_ms: i
                 times[place] = time_ms
                 replaced |= {place} if is_replaced(rules, record, sent_ms) else set()
         is_newest_first = len(times) == len(own) > 2 and not replaced and all(one > other for one, other in pairwise(times.values()))
+        trusted = {place for place in times.keys() - replaced if is_newest_first or times[place] <= arrival_ms + STEP_MIN_MS}
         counts_as: dict[int, float] = {}
         following = float("inf")
         for place in reversed(own):
             if place in times:
-                is_trusted = is_newest_first or (times[place] <= arrival_ms + STEP_MIN_MS and place not in replaced)
-                following = times[place] if is_trusted else min(times[place], following)
+                following = times[place] if place in trusted else min(times[place], following)
             counts_as[place] = following
+        for place in times.keys() - replaced - trusted:
+            counts_as[place] = max([counts_as[place], *(times[other] for other in trusted if other < place)])
         sources = sorted(own, key=counts_as.__getitem__)
         if sources != own:
             for place, source in zip(own, sources, strict=True):

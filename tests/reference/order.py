@@ -59,7 +59,8 @@ class Unfollowed:
             self.anchor = self.anchor and reading
             return "repeated" if is_device or reading.value == last.value else "stuck"
         lead_ms = last.time_ms - reading.arrival_ms
-        if lead_ms > STEP_MIN_MS and abs(reading.time_ms - reading.arrival_ms) < lead_ms // 2:
+        was_ahead = lead_ms > STEP_MIN_MS and reading.reordered_until <= last.time_ms
+        if was_ahead and abs(reading.time_ms - reading.arrival_ms) < lead_ms // 2:
             return "step"
         if self.anchor is None or (not is_device and reading.reordered_until >= last.time_ms):
             self.anchor = reading

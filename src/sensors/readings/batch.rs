@@ -77,14 +77,25 @@ impl Batch {
         self.for_each_series(|places| {
             let series = places.iter().map(|index| &entries[*index]);
             let trusted_until_ms = if is_newest_first(series.clone()) { i64::MAX } else { trusted_until_ms };
+            let is_trusted =
+                |entry: &Entry| entry.has_time() && entry.time_ms <= trusted_until_ms && !entry.is_time_replaced;
             let mut next_ms = i64::MAX;
             for &index in places.iter().rev() {
                 let entry = &entries[index];
                 if entry.has_time() {
-                    let is_trusted = entry.time_ms <= trusted_until_ms && !entry.is_time_replaced;
-                    next_ms = if is_trusted { entry.time_ms } else { entry.time_ms.min(next_ms) };
+                    next_ms = if is_trusted(entry) { entry.time_ms } else { entry.time_ms.min(next_ms) };
                 }
                 by_time.push((next_ms, index));
+            }
+            // The newest reading of a ring buffer is listed before its oldest, and must not hide the others if its clock is fast.
+            let mut trusted_ms = i64::MIN;
+            for (time_ms, index) in by_time.iter_mut().rev() {
+                let entry = &entries[*index];
+                if is_trusted(entry) {
+                    trusted_ms = trusted_ms.max(entry.time_ms);
+                } else if entry.has_time() && !entry.is_time_replaced {
+                    *time_ms = trusted_ms.max(*time_ms);
+                }
             }
             by_time.sort_unstable();
             for (place, (_, index)) in places.iter().zip(by_time.drain(..)) {

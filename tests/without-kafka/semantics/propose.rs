@@ -82,7 +82,10 @@ fn a_date_with_a_month_name_that_changes_for_no_device_is_not_the_time() {
     };
     let builds = [("a", 12), ("b", 13), ("a", 12), ("b", 13)].map(line).concat();
     let large_fleet = [("a", 12), ("b", 13)].map(|device| record(0, 1_719_828_000_000, "", &line(device))).concat();
-    for file in [builds.as_str(), &large_fleet, "installed,device,temp\n02-Mar-19,a,1\n02-Mar-19,a,2\n"] {
+    let without_timestamps = [("a", 12), ("b", 13)].map(line).concat().replace("build_date", "build");
+    for file in
+        [builds.as_str(), &large_fleet, &without_timestamps, "installed,device,temp\n02-Mar-19,a,1\n02-Mar-19,a,2\n"]
+    {
         let text = proposed(file);
         assert!(text.contains("[input.time]\nfrom = \"record\""), "{text}");
     }

@@ -296,6 +296,36 @@ fn a_batch_that_lists_its_newest_reading_first_may_have_a_fast_clock() {
 }
 
 #[test]
+fn a_ring_buffer_may_have_a_fast_clock() {
+    let mut partition = logger();
+    for end in [60, 120, 180] {
+        upload(&mut partition, end, [2, 1, 0, 5, 4, 3].into_iter().map(|step| (end + 1 - 10 * step, step % 2)));
+    }
+    assert_eq!(["warm", "held"].map(|rule| partition.event_count(rule, "a")), [18; 2]);
+}
+
+#[test]
+fn the_repetitions_of_a_fast_clock_are_no_correction() {
+    let mut partition = logger();
+    for now in 10..60 {
+        upload(&mut partition, now, (0..6).map(|age| (now + 4 - age, i64::from((30..40).contains(&(now + 4 - age))))));
+    }
+    assert_eq!(["warm", "held"].map(|rule| partition.timeline(rule)), ["raised 30, cleared 40"; 2]);
+}
+
+#[test]
+fn rules_skip_the_partial_window_of_a_device_that_was_only_silent() {
+    let mut partition = Partition::new("[[alarm]]\nname = 'few'\nraise = 'window.count < 6'", RULES_VERSION);
+    partition.is_append_time = true;
+    partition.start_on_cut_input(BEGIN_MS);
+    for minute in [1, 300] {
+        partition.wait_until(minute);
+        partition.send("a", ms(minute), 1.0);
+    }
+    assert_eq!((partition.counts("a"), partition.event_count("few", "a")), (vec![1], 0));
+}
+
+#[test]
 fn partial_windows_blind_no_rule_for_long() {
     let year = 365 * 24 * 60;
     for (limits, behind) in [("", year), ("limits.max_future = '30d'\n", 0)] {

@@ -132,11 +132,13 @@ impl Heard<'_> {
     fn order_of_older(&self, last: Followed, disorder: &mut Option<Box<Disorder>>, is_device: bool) -> Order {
         let this = self.as_followed();
         let lead_ms = last.time_ms.saturating_sub(this.arrival_ms);
+        // If a later time is still to come in this record, the clock is still ahead.
+        let was_ahead = lead_ms > STEP_MIN_MS && self.reordered_until_ms <= last.time_ms;
         let order = if this.time_ms == last.time_ms {
             // The old time is still in use, so the clock has not stepped back.
             disorder.iter_mut().flat_map(|it| &mut it.behind).for_each(|behind| behind.anchor = this);
             if is_device || this.value == last.value { Order::Repeated } else { Order::Stuck }
-        } else if lead_ms > STEP_MIN_MS && this.time_ms.abs_diff(this.arrival_ms) < lead_ms.unsigned_abs() / 2 {
+        } else if was_ahead && this.time_ms.abs_diff(this.arrival_ms) < lead_ms.unsigned_abs() / 2 {
             Order::Stepped
         } else {
             let disorder = disorder.get_or_insert_default();

@@ -33,9 +33,15 @@ impl Settings {
     }
 
     /// A partial window that a reading closes after this log time belongs to a clock that is behind, and so has begun after the cut.
-    pub(crate) fn partial_closes_by_ms(&self, window: &WindowSettings, bounds: Bounds) -> i64 {
+    pub(crate) fn partial_closes_by_ms(&self, window: &WindowSettings, bounds: Bounds, watermark_ms: i64) -> i64 {
         let open_ms = bounds.end_ms.saturating_sub(bounds.start_ms).saturating_add(window.grace_ms);
-        self.cut_input.map_or(i64::MAX, |cut| cut.started_ms.saturating_add(open_ms.saturating_mul(2)))
+        match self.cut_input {
+            // A device that was only silent resumes with a later time.
+            Some(CutInput { partial_until_ms: Some(until_ms), started_ms }) if watermark_ms <= until_ms => {
+                started_ms.saturating_add(open_ms.saturating_mul(2))
+            }
+            _ => i64::MAX,
+        }
     }
 
     /// `written_ms` is when the first record after the deleted ones was written, if this partition has lost any.

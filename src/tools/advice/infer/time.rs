@@ -221,7 +221,7 @@ fn candidates<'f>(
         let dates =
             view.bodies.iter().filter_map(|body| Some((device_of(body), body.record_index, body.at(from, pointer)?)));
         // A sample of a large fleet has no device twice. Then only the name or the Kafka timestamps can vouch for the date.
-        let is_doubtful = rank >= UNKNOWN_RANK && is_near == Some(false);
+        let is_doubtful = rank >= UNKNOWN_RANK && !is_near.unwrap_or(is_named);
         if needs_month_names && is_constant_per_device(dates).unwrap_or(is_doubtful) {
             return None;
         }

@@ -120,7 +120,8 @@ impl Series {
             && let Some(mut closed) = ClosedWindow::of(settings.alarms(), definition.index, &view)
         {
             if view.is_partial == Some(true) {
-                closed.skipped_until_ms = Some(settings.partial_closes_by_ms(definition.window, window));
+                closed.skipped_until_ms =
+                    Some(settings.partial_closes_by_ms(definition.window, window, self.metadata.watermark_ms));
             }
             open.closed_windows.push_back(closed);
         }
