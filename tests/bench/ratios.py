@@ -9,22 +9,20 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from bare_client import Successor, Watcher, fence_and_commit
 from confluent_kafka import Producer  # type: ignore[import-not-found]
 from hotspare import cpu_seconds, metric, partition_total, peak_rss_mib
 from nodes import Cluster, toml_value
 from pauses import now_ms, say, wait_for
-from scale import FAILURES, Brokers, Row, Turn, main
+from scale import FAILURES, Brokers, Floor, Row, Turn, main
 
 DAY_MS = 86_400_000
 FIRST_MS = (now_ms() // DAY_MS - 3) * DAY_MS
 DEVICES = 10_000
 BACKLOG_WITHIN_S = 300
-BROKER_WARM_UP_S = 300
 ALARM = '[[alarm]]\nname = "hot"\nraise = "value > 85"\n'
 OFFLINE_COMMANDS = (("verify",), ("recompute", "--since", "5d"))
 
@@ -48,9 +46,9 @@ def ratio(unusual: float, usual: float, unit: str) -> str:
     return f"{unusual / usual:.1f} x ({unusual:.2f} / {usual:.2f} {unit})"
 
 
-def fleet(readings: int, partitions: int, step_ms: int = 60_000) -> Iterator[Record]:
+def fleet(readings: int, partitions: int, step_ms: int = 60_000, devices: int = DEVICES) -> Iterator[Record]:
     for number in range(readings):
-        step, device = divmod(number, DEVICES)
+        step, device = divmod(number, devices)
         yield device % partitions, f'{{"device_id":"dev-{device:06}","ts":{FIRST_MS + step * step_ms},"value":{number * 7919 % 1000 / 10}}}'
 
 
@@ -263,25 +261,9 @@ def case_only(options: argparse.Namespace, ends: ExitStack, work: Path) -> list[
 
 def case_failover(options: argparse.Namespace, ends: ExitStack, work: Path) -> list[Row]:
     brokers = Brokers(ends, work, count=3)
-    partitions, moved = 12, range(4)
-    brokers.create_topic("floor", len(moved), {"min.insync.replicas": "2", "message.timestamp.type": "LogAppendTime"})
-    wait_for("the logs of the floor", 60, lambda: Watcher(brokers.direct, "floor", moved).wait(0, 0) == {})
-
-    def can_commit(partition: int) -> bool:
-        with closing(Successor(brokers.direct, "floor", partition)) as successor:
-            return fence_and_commit([successor], Watcher(brokers.direct, "floor", [partition])) > 0
-
-    wait_for("the coordinators", 60, lambda: all(map(can_commit, moved)))
-    successors = [ends.enter_context(closing(Successor(brokers.direct, "floor", partition))) for partition in moved]
-
-    def floor_ms(rest_s: float) -> float:
-        watcher = Watcher(brokers.direct, "floor", moved)
-        time.sleep(rest_s)
-        return fence_and_commit(successors, watcher)
-
-    warm_at = time.monotonic() + BROKER_WARM_UP_S
-    while time.monotonic() < warm_at:
-        floor_ms(0)
+    partitions = 12
+    floor = Floor(ends, brokers, "floor", partitions // 3, brokers.direct)
+    floor.warm_brokers(options.broker_warm_up)
     rows: list[Row] = []
     for program in options.program:
         turn, floors_ms = Turn(options, brokers, program, partitions), []
@@ -290,7 +272,7 @@ def case_failover(options: argparse.Namespace, ends: ExitStack, work: Path) -> l
             turn.whole()
             turn.warm_up(options.rate or 2000)
             for _ in range(options.kills or 9):
-                floors_ms += [floor_ms(0.1) for _ in range(5)]
+                floors_ms += [floor.time_ms() for _ in range(5)]
                 turn.kill(signal.SIGKILL)
             turn.row["against the floor"] = ratio(turn.median_kill_ms(), statistics.median(floors_ms), "ms")
             turn.verify()

@@ -74,11 +74,12 @@ class Brokers:
         voters = ",".join(f"{number}@127.0.0.1:{port}" for number, port in enumerate(controllers, 1))
         shared = ["--security", "sasl_ssl"] if is_secured else ["--voters", voters, "--cluster-id", "hotspareTestingCluster"]
         shared += [word for line in settings for word in ("--property", line)]
-        self.pids = []
+        self.ports, self.commands = direct, []
         for n in range(count):
             own = ["--data", self.work / str(n), "--id", n + 1, "--port", direct[n], "--controller-port", controllers[n]]
             listener = f"NODES:{'SASL_SSL' if is_secured else 'PLAINTEXT'}:{behind[n]}:{told[n]}"
-            self.pids.append(self.spawn(KAFKA, "run", "--until-eof", *own, "--listener", listener, *shared).pid)
+            self.commands.append([KAFKA, "run", "--until-eof", *own, "--listener", listener, *shared])
+        self.processes = [self.spawn(*command) for command in self.commands]
         wait_for(f"the brokers in {self.work}", 120, lambda: all(len(metadata(port)[0]) == count for port in direct))
         if is_secured:
             lines = (self.work / "0/client.properties").read_text().splitlines()
@@ -106,7 +107,7 @@ class Brokers:
 
     def cpu_seconds(self) -> float:
         """Of the first broker, without the compilers of its JVM."""
-        pid, compiling = self.pids[0], 0
+        pid, compiling = self.processes[0].pid, 0
         for thread in Path(f"/proc/{pid}/task").iterdir():
             try:
                 name, _, fields = (thread / "stat").read_text().rpartition(")")
@@ -115,6 +116,32 @@ class Brokers:
             if "CompilerThre" in name:
                 compiling += sum(map(int, fields.split()[11:13]))
         return float(cpu_seconds(pid) - compiling / os.sysconf("SC_CLK_TCK"))
+
+
+class Floor:
+    """A bare client that fences `count` partitions and commits once in each. It knows no TLS, so `port` is one in plaintext."""
+
+    def __init__(self, ends: ExitStack, brokers: Brokers, topic: str, count: int, port: int) -> None:
+        self.watch = partial(Watcher, brokers.direct, topic, range(count))
+        settings = {"min.insync.replicas": str(max(1, brokers.count - 1)), "message.timestamp.type": "LogAppendTime"}
+        brokers.create_topic(topic, count, settings)
+
+        def can_commit() -> bool:
+            self.successors = [ends.enter_context(closing(Successor(port, topic, partition))) for partition in range(count)]
+            return self.time_ms() > 0
+
+        wait_for(f"the logs and the coordinators of {topic}", 60, can_commit)
+
+    def time_ms(self, rest_s: float = 0.1) -> float:
+        watcher = self.watch()
+        time.sleep(rest_s)
+        return fence_and_commit(self.successors, watcher)
+
+    def warm_brokers(self, seconds: float) -> None:
+        """Lets the brokers compile the code of a failover, which a steady load does not run."""
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            self.time_ms(0)
 
 
 class Turn:
@@ -272,7 +299,8 @@ class Turn:
 
 
 def case_partitions(options: argparse.Namespace, ends: ExitStack, work: Path) -> list[Row]:
-    brokers = Brokers(ends, work, is_secured=True, rtt_ms=options.rtt_ms)
+    brokers = Brokers(ends, work, options.brokers, is_secured=options.brokers == 1, rtt_ms=options.rtt_ms)
+    Floor(ends, brokers, "warm-up", 4, brokers.direct).warm_brokers(options.broker_warm_up)
     rows: list[Row] = []
     medians_ms: dict[int, float] = {}
     for index, partitions in enumerate(options.partitions or [4, 96, 480]):
@@ -368,17 +396,10 @@ def case_many(options: argparse.Namespace, ends: ExitStack, work: Path) -> list[
 
 
 def measure_floor(brokers: Brokers, topic: str, count: int, port: int) -> float:
-    """The median, in milliseconds. The bare client knows no TLS, so `port` is one in plaintext."""
-    brokers.create_topic(topic, count, {"min.insync.replicas": str(max(1, brokers.count - 1)), "message.timestamp.type": "LogAppendTime"})
-    wait_for(f"the logs of {topic}", 60, lambda: Watcher(brokers.direct, topic, range(count)).wait(0, 0) == {})
-    found = []
+    """The median, in milliseconds."""
     with ExitStack() as ends:
-        successors = [ends.enter_context(closing(Successor(port, topic, partition))) for partition in range(count)]
-        for _ in range(FLOOR_TIMES):
-            watcher = Watcher(brokers.direct, topic, range(count))
-            time.sleep(0.1)
-            found.append(fence_and_commit(successors, watcher))
-    return statistics.median(found)
+        floor = Floor(ends, brokers, topic, count, port)
+        return statistics.median(floor.time_ms() for _ in range(FLOOR_TIMES))
 
 
 def case_floor(options: argparse.Namespace, ends: ExitStack, work: Path) -> list[Row]:
@@ -423,10 +444,12 @@ def parse_options(cases: dict[str, Case]) -> argparse.Namespace:
     add("--only", type=lambda text: text.split(","), default=list(cases), metavar="NAME,...", help=f"of {','.join(cases)}")
     add("--partitions", type=numbers, metavar="N,...", help="default by case: 4,96,480; 16; 480; 4")
     add("--alarms", nargs="+", choices=["on", "off"], default=["on"], help="in `partitions`; default: on")
+    add("--brokers", type=int, choices=[1, 3], default=3, help="in `partitions`: three in plaintext (default), or one with SASL_SSL")
     add("--kills", type=int, metavar="N", help="default: 5, and 2 in `many`")
     add("--rate", type=int, metavar="N", help="readings a second; default: 2000, and 160 in `traffic`")
     add("--rtt-ms", type=float, metavar="MS", help="round trip from nodes to brokers, not in `traffic`; default: 2 in `floor`, else none")
     for name, default, text in (
+        ("--broker-warm-up", 300, "fences and commits before the first failover, in `partitions` and `failover`"),
         ("--warm-up", 15, "load before anything is measured"),
         ("--seconds", 15, "each measurement of traffic or idle cost"),
         ("--rest", 3, "rest after a restart, and after a change of the load"),
