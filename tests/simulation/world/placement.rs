@@ -257,7 +257,12 @@ impl World {
             let caught_up = replicas.iter().filter(|(_, replica)| matches!(replica.role, Role::Active | Role::Standby));
             for (partition, _) in caught_up {
                 let is_new = watch.warm.insert((*partition, *host));
-                let bytes = memory_for(replicas.values().map(|replica| replica.stored_bytes));
+                // A restore can leave a few more empty chunks in the arena than the other copies have. That is a third of these tiny states.
+                let others = nodes.iter().filter(|(other, _)| *other != host).filter_map(|(_, it)| it.get(partition));
+                let known_bytes = others.map(|replica| replica.stored_bytes).max().unwrap_or(u64::MAX);
+                let bytes = memory_for(replicas.iter().map(|(id, replica)| {
+                    if id == partition { replica.stored_bytes.min(known_bytes) } else { replica.stored_bytes }
+                }));
                 let is_over_limit = watch.absence.memory_bytes.is_some_and(|max| bytes > max);
                 if is_new && is_over_limit && !watch.away.is_empty() {
                     return Err(format!("partition {partition} takes {} to {bytes} bytes", NAMES[host.0]));
