@@ -208,7 +208,7 @@ class Series:
 
     def newest_time(self) -> float:
         windows = [window for definition in self.definitions for window in definition.windows.values()]
-        return max([self.watermark] + [reading.time_ms for window in windows for reading in window.readings])
+        return max([self.own_time()] + [reading.time_ms for window in windows for reading in window.readings])
 
     def own_time(self) -> float:
         """At the time when the series was last active."""

@@ -72,6 +72,18 @@ fn a_stray_timestamp_makes_no_reading_of_a_backlog_late() {
 }
 
 #[test]
+fn a_slow_clock_does_not_leap_again_after_idle_close_has_closed_its_first_window() {
+    let mut partition =
+        Partition::new("[window]\nsize = '1m'\ngrace = '0s'\nidle_close = '10m'\nfill = '20m'", RULES_VERSION);
+    partition.send("a", ms(-55), 1.0);
+    partition.wait_until(15);
+    let closed = partition.counts("a").len();
+    partition.send("a", ms(-37), 1.0);
+    assert!((1..18).contains(&closed), "{closed}");
+    assert_eq!(partition.counts("a").len(), 18);
+}
+
+#[test]
 fn the_last_reading_of_a_backlog_does_not_delay_idle_close() {
     let mut partition = Partition::new("[window]\nidle_close = '10m'", RULES_VERSION);
     partition.now_ms = ms(600);

@@ -19,7 +19,7 @@ impl Series {
     pub(crate) fn newest_ms(&self, settings: &Settings) -> i64 {
         let lanes = Definition::all(settings).flat_map(|it| [it.windows(), it.lane(lane::PANES)]);
         let last_of = |lane| Some(Value::window(self.get((lane, self.last(lane)?))?)?.basic.last_ms);
-        lanes.filter_map(last_of).fold(self.metadata.watermark_ms, i64::max)
+        lanes.filter_map(last_of).fold(self.metadata.own_time_ms(), i64::max)
     }
 
     /// How far a reading that is not ahead may move the watermark. In a backlog, a leap waits for the next reading. Call it before
