@@ -34,6 +34,8 @@ pub struct OutageReports {
     able_since: BTreeMap<(HostId, PartitionId), Duration>,
     /// Since when a host has reported an outage at each check.
     reporting_since: BTreeMap<HostId, Duration>,
+    /// When a host last reported the outage of a partition.
+    reported_at: BTreeMap<(HostId, PartitionId), Duration>,
     /// How often a node had to report an outage.
     pub due_reports: u64,
 }
@@ -67,9 +69,15 @@ impl OutageReports {
         }
     }
 
+    /// A partition that a node knows, and that has never committed, does not work.
+    fn lacks_commits(&self, nodes: &[(HostId, Seen)]) -> bool {
+        let mut known = nodes.iter().flat_map(|(_, node)| node.cluster.view().partitions);
+        self.partitions.is_empty() || known.any(|it| !self.partitions.contains_key(&it.partition))
+    }
+
     /// An active may let input wait for `interval`.
     pub fn check(&mut self, nodes: &[(HostId, Seen)], interval: Duration, now: Duration) -> Result<(), String> {
-        if self.partitions.is_empty() || self.partitions.values().any(|it| now > it.advanced_at + interval + LATE_MAX) {
+        if self.lacks_commits(nodes) || self.partitions.values().any(|it| now > it.advanced_at + interval + LATE_MAX) {
             self.troubled_at = now;
         }
         let reporting_before = std::mem::take(&mut self.reporting_since);
@@ -83,6 +91,7 @@ impl OutageReports {
             if !reported.is_empty() {
                 self.reporting_since.insert(*host, reporting_since);
             }
+            self.reported_at.extend(reported.iter().map(|partition| ((*host, *partition), now)));
             // A failover is a true outage, even if it is too short for the commits to show it.
             let is_lasting = !reported.is_empty() && now > reporting_since + interval + LATE_MAX;
             let name = NAMES[host.0];
@@ -95,7 +104,9 @@ impl OutageReports {
                 let has_lasted = |since: Duration, time| now >= since.max(able_since) + interval + time;
                 if let Some(since) = timeline.waiting_since.filter(|since| has_lasted(*since, REPORTED_WITHIN)) {
                     self.due_reports += 1;
-                    if !reported.contains(partition) {
+                    // An active knows that its input is back before Kafka shows its commit.
+                    let reported_at = self.reported_at.get(&(*host, *partition));
+                    if reported_at.is_none_or(|at| now > *at + LATE_MAX) {
                         return Err(format!(
                             "input of {partition} has waited for {:?}, and {name} reports no outage",
                             now - since
