@@ -80,6 +80,7 @@ pub fn plan_discard(
     only: &[PartitionId],
 ) -> Result<Plan, BackupError> {
     let mut plan = Plan::default();
+    let defaults = config.settings().defaults_lacking_in(&config.settings().without_window_defaults());
     for partition in selected(log, config, only)? {
         let found = newest_commit(log, partition)?.map(|newest| newest.progress);
         if read_state(log, config, partition)?.is_some() {
@@ -110,7 +111,6 @@ pub fn plan_discard(
             )
         });
         let mut settings = settings_after_discard(log, config, partition, best.as_ref().map(|best| &best.settings))?;
-        let defaults = config.settings().defaults_lacking_in(&config.settings().without_window_defaults());
         if found.is_none() && best.is_none() && !defaults.is_empty() {
             plan.lines.push(format!(
                 "  warning: the cluster's settings are lost too, so the defaults apply: {}. If the cluster began with a release \
