@@ -83,14 +83,13 @@ pub fn better_voters(survey: &VoteSurvey<'_>, tuning: &Tuning) -> Option<BTreeSe
     let mut to_beat = None;
     if outgoing.is_empty() {
         // A voter that restarts keeps its vote.
-        let is_calm = |node: &&NodeView| is_staying(node) && !survey.restless.contains(&node.slot);
-        if survey.leading_for < tuning.rebalance_after || !voters.iter().all(is_calm) {
+        if survey.leading_for < tuning.rebalance_after || !voters.iter().copied().all(is_staying) {
             return None;
         }
-        learners.retain(is_calm);
+        learners.retain(|node| !survey.restless.contains(&node.slot));
         outgoing.clone_from(&voters);
         let now = rank(&voters, &eligible, survey.expected_slots);
-        // A learner that keeps crashing must not leave the quorum in one zone. Lesser gains wait until all nodes are calm.
+        // A node that keeps crashing must not leave the quorum in one zone. Lesser gains wait until all nodes are calm.
         to_beat = Some(if survey.restless.is_empty() { now } else { Rank { zones: now.zones, ..Rank::default() } });
     }
 
@@ -217,11 +216,12 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_that_keeps_crashing_delays_no_return_of_a_vote_to_its_zone() {
+    fn a_node_that_keeps_crashing_delays_no_return_of_a_vote_to_its_zone() {
         let after = |voters, restless| next(&cluster("abcabc", voters), Duration::from_secs(30), restless);
         assert_eq!(after(&[0, 1, 3], &[5]), Some(vec![0, 1, 2]));
         assert_eq!(after(&[0, 1, 3], &[2]), Some(vec![0, 1, 5]));
-        assert_eq!([after(&[0, 1, 3], &[2, 5]), after(&[0, 1, 3], &[1]), after(&[0, 1, 5], &[4])], [None, None, None]);
+        assert_eq!([after(&[0, 1, 3], &[1]), after(&[0, 1, 3], &[3])], [Some(vec![0, 1, 2]), Some(vec![0, 1, 2])]);
+        assert_eq!([after(&[0, 1, 3], &[2, 5]), after(&[0, 1, 5], &[5]), after(&[0, 1, 5], &[4])], [None, None, None]);
     }
 
     #[test]
