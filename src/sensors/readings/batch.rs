@@ -77,26 +77,8 @@ impl Batch {
         self.for_each_series(|places| {
             let series = places.iter().map(|index| &entries[*index]);
             let trusted_until_ms = if is_newest_first(series.clone()) { i64::MAX } else { trusted_until_ms };
-            let is_trusted =
-                |entry: &Entry| entry.has_time() && entry.time_ms <= trusted_until_ms && !entry.is_time_replaced;
-            let mut next_ms = i64::MAX;
-            for &index in places.iter().rev() {
-                let entry = &entries[index];
-                if entry.has_time() {
-                    next_ms = if is_trusted(entry) { entry.time_ms } else { entry.time_ms.min(next_ms) };
-                }
-                by_time.push((next_ms, index));
-            }
-            // The newest reading of a ring buffer is listed before its oldest, and must not hide the others if its clock is fast.
-            let mut trusted_ms = i64::MIN;
-            for (time_ms, index) in by_time.iter_mut().rev() {
-                let entry = &entries[*index];
-                if is_trusted(entry) {
-                    trusted_ms = trusted_ms.max(entry.time_ms);
-                } else if entry.has_time() && !entry.is_time_replaced {
-                    *time_ms = trusted_ms.max(*time_ms);
-                }
-            }
+            by_time.extend(places.iter().map(|index| (0, *index)));
+            set_sort_times(&mut by_time, entries, trusted_until_ms);
             by_time.sort_unstable();
             for (place, (_, index)) in places.iter().zip(by_time.drain(..)) {
                 order[*place] = index;
@@ -120,6 +102,30 @@ impl Batch {
             visit(&self.copies.candidate(order.get(place).copied().unwrap_or(place)));
         }
         self.copies.clear();
+    }
+}
+
+/// Gives the entries of one series, in the order of the record, the times by which they are sorted. An entry without a
+/// trusted time stays before the next one that has one.
+fn set_sort_times(series: &mut [(i64, usize)], entries: &[Entry], trusted_until_ms: i64) {
+    let is_trusted = |entry: &Entry| entry.has_time() && entry.time_ms <= trusted_until_ms && !entry.is_time_replaced;
+    let mut next_ms = i64::MAX;
+    for (time_ms, index) in series.iter_mut().rev() {
+        let entry = &entries[*index];
+        if entry.has_time() {
+            next_ms = if is_trusted(entry) { entry.time_ms } else { entry.time_ms.min(next_ms) };
+        }
+        *time_ms = next_ms;
+    }
+    // The newest reading of a ring buffer is listed before its oldest, and must not hide the others if its clock is fast.
+    let mut trusted_ms = i64::MIN;
+    for (time_ms, index) in series {
+        let entry = &entries[*index];
+        if is_trusted(entry) {
+            trusted_ms = trusted_ms.max(entry.time_ms);
+        } else if entry.has_time() && !entry.is_time_replaced {
+            *time_ms = trusted_ms.max(*time_ms);
+        }
     }
 }
 
