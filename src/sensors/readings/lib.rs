@@ -63,7 +63,7 @@ pub use probe::Probe;
 pub use schema_id::SchemaId;
 pub use section::topics::is_topic_name;
 pub use section::{Compression, Documents, InputSection, KeySection};
-pub use settings::compiled::{DedupBy, DedupSettings, InputSettings};
+pub use settings::compiled::InputSettings;
 pub use settings::format::Format;
 pub use settings::start::InputStart;
 pub use settings::tables::{

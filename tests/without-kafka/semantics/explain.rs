@@ -116,7 +116,7 @@ fn a_line_tells_what_was_looked_at_and_why() {
         format!("{}; {time}; missing: \" NA\" is in missing_text", start(0, 3)),
         format!(
             "{}; {time}; value 21.5 from 21.5; duplicate: a reading with the identity 0000016f620cbfac4035800000000000 was \
-             counted at log time 1577898000000 and is remembered for 3600000 ms, not counting outages (log time is now 1577898000000)",
+             counted at log time 1577898000000 and is remembered for 3600000 ms (log time is now 1577898000000)",
             start(0, 4)
         ),
         format!(

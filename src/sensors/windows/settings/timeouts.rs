@@ -40,7 +40,7 @@ impl Settings {
     /// A longer time in which no active has watched the input is an outage. `None` if no timeout depends on outages.
     #[inline]
     pub(crate) fn outage_min_ms(&self) -> Option<i64> {
-        let fifths_ms = self.window_timeouts_ms().chain(self.dedup_keep_ms()).map(|timeout_ms| timeout_ms / 5);
+        let fifths_ms = self.window_timeouts_ms().map(|timeout_ms| timeout_ms / 5);
         Some(fifths_ms.chain(self.alarms.outage_min_ms).min()?.clamp(5_000, 120_000))
     }
 
@@ -49,13 +49,9 @@ impl Settings {
         self.outage_max_ms
     }
 
-    /// The longest configured wait of a series, a deduplication key or a subject.
+    /// The longest configured wait of a series or a subject.
     pub(crate) fn longest_wait_ms(&self) -> i64 {
         let fills_ms = self.windows.iter().filter_map(|window| window.fill_ms);
-        let keep_ms = self.dedup_keep_ms().filter(|_| self.has_current_rules());
-        self.window_timeouts_ms()
-            .chain(fills_ms)
-            .chain(keep_ms)
-            .fold(self.alarms.kept_ms(!self.alarms.is_empty()), i64::max)
+        self.window_timeouts_ms().chain(fills_ms).fold(self.alarms.kept_ms(!self.alarms.is_empty()), i64::max)
     }
 }

@@ -155,7 +155,7 @@ impl Engine {
     /// Whether any timer runs that an outage would stop.
     #[inline(always)]
     pub(crate) fn has_timers(&self) -> bool {
-        self.alarms.subjects().len() > 0 || !self.series.timers().is_idle() || self.series.identities().len() > 0
+        self.alarms.subjects().len() > 0 || !self.series.timers().is_idle()
     }
 
     #[inline(always)]

@@ -32,7 +32,6 @@ pub(crate) mod input_watch;
 use std::ops::Range;
 
 use hotspare_machine::state_machine::{Arrival, InputObservation};
-use hotspare_readings::{DedupBy, DedupSettings};
 use hotspare_types::Offset;
 
 use super::open_batch::OpenBatch;
@@ -189,28 +188,7 @@ impl Time {
     #[inline]
     pub(crate) fn identity_end_ms(&self, settings: &Settings, since_ms: i64) -> Option<i64> {
         let since_ms = self.facts.get(Fact::IdentitiesSince).unwrap_or(i64::MIN).max(since_ms);
-        let end_ms = self.keep_end_ms(settings, since_ms, settings.dedup_keep_ms()?);
-        (end_ms < i64::MAX && end_ms <= self.facts.held_ms()).then_some(end_ms)
-    }
-
-    /// Outages stop `keep`, because they make producers send again, and hold the windows open for those copies.
-    #[inline]
-    fn keep_end_ms(&self, settings: &Settings, since_ms: i64, keep_ms: i64) -> i64 {
-        if settings.has_current_rules() {
-            self.facts.silence_end_ms(since_ms, keep_ms)
-        } else {
-            since_ms.saturating_add(keep_ms)
-        }
-    }
-
-    /// Whether the timestamp of the current record allows a copy of a reading whose key is this old. A device may use an id
-    /// again after `keep`, outage or not. The same time and value are always a copy.
-    #[inline]
-    pub(crate) fn may_be_copy(&self, settings: &Settings, since_ms: i64) -> bool {
-        settings.input().settings.dedup.as_ref().is_some_and(|DedupSettings { by, keep_ms }| {
-            self.timestamp_ms.saturating_sub(since_ms) < *keep_ms
-                || (*by == DedupBy::Reading && self.timestamp_ms < self.keep_end_ms(settings, since_ms, *keep_ms))
-        })
+        since_ms.checked_add(settings.dedup_keep_ms()?).filter(|end_ms| *end_ms <= self.facts.held_ms())
     }
 
     /// The time at which the series of the current record count as active.

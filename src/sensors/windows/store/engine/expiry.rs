@@ -228,18 +228,13 @@ impl Engine {
 
     /// Drops the deduplication keys of a series that are too old by its own clock. With producers' timestamps, log time stands
     /// still during a backlog, so the keys would pile up. Each series is searched once per `keep` of event time.
-    pub(super) fn trim_identities(
-        &mut self,
-        id: SeriesId,
-        settings: &Settings,
-        keep_ms: i64,
-        watermarks_ms: Range<i64>,
-    ) {
+    pub(super) fn trim_identities(&mut self, id: SeriesId, keep_ms: i64, watermarks_ms: Range<i64>) {
         let is_due = watermarks_ms.start.div_euclid(keep_ms) < watermarks_ms.end.div_euclid(keep_ms);
         if is_due && self.time.facts().producer_arrival_ms().is_some() {
-            let old =
-                self.series.identities().of(id).filter(|(_, since_ms)| !self.time.may_be_copy(settings, *since_ms));
-            for (identity, _) in old.collect::<Vec<_>>() {
+            let until_ms = self.time.timestamp_ms().saturating_sub(keep_ms);
+            for (identity, _) in
+                self.series.identities().of(id).filter(|(_, since_ms)| *since_ms <= until_ms).collect::<Vec<_>>()
+            {
                 self.series.change_identity(id, identity, None, &mut self.open);
             }
         }

@@ -105,7 +105,7 @@ impl AppliedCandidate<'_> {
         let keep_ms = self.settings.dedup_keep_ms().unwrap_or(0);
         let identity: String = reading.identity.iter().flat_map(|it| it.0).map(|byte| format!("{byte:02x}")).collect();
         format!(
-            "a reading with the identity {identity} was counted at log time {since_ms} and is remembered for {keep_ms} ms, not counting outages (log time is now {})",
+            "a reading with the identity {identity} was counted at log time {since_ms} and is remembered for {keep_ms} ms (log time is now {})",
             self.engine.time.log_time_ms()
         )
     }

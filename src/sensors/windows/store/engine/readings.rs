@@ -81,8 +81,9 @@ impl Engine {
     #[inline(never)]
     fn apply_in_general(&mut self, found: Option<SeriesId>, settings: &Settings, reading: &Reading<'_>) -> Outcome {
         if let (Some(id), Some(identity)) = (found, &reading.identity)
-            && let Some(since_ms) = self.series.identities().since_ms(id, identity)
-            && self.time.may_be_copy(settings, since_ms)
+            && let Some((since_ms, keep_ms)) =
+                self.series.identities().since_ms(id, identity).zip(settings.dedup_keep_ms())
+            && self.time.timestamp_ms().saturating_sub(since_ms) < keep_ms
         {
             return Outcome::Duplicate;
         }
@@ -209,7 +210,7 @@ impl Engine {
             self.follow_watermark(id, settings, reading.metric, folds);
         }
         if let Some(keep_ms) = settings.dedup_keep_ms() {
-            self.trim_identities(id, settings, keep_ms, before_ms..watermark_ms);
+            self.trim_identities(id, keep_ms, before_ms..watermark_ms);
         }
     }
 

@@ -15,10 +15,6 @@ fn ms(minute: i64) -> i64 {
     BASE_MS + minute * MINUTE_MS
 }
 
-fn observation(now: i64) -> InputObservation {
-    InputObservation { now_ms: ms(now), since_ms: 0, interruption_ms: None, last_record_ms: None, grown_ms: None }
-}
-
 /// An active and its standby on a topic with `CreateTime`. Times are in minutes.
 struct Partition {
     pair: Pair,
@@ -69,7 +65,14 @@ impl Partition {
     /// The input is proven to be consumed up to this time.
     fn prove(&mut self, now: i64) {
         let next = self.next();
-        self.pair.active.observe_input(next, observation(now));
+        let seen = InputObservation {
+            now_ms: ms(now),
+            since_ms: 0,
+            interruption_ms: None,
+            last_record_ms: None,
+            grown_ms: None,
+        };
+        self.pair.active.observe_input(next, seen);
         while !self.pair.active.tick(next, ms(now), 2) {
             self.commit();
         }
@@ -247,24 +250,6 @@ fn facts_beyond_a_truncated_input_are_dropped() {
     partition.pair.cost.records = 2;
     partition.read("good", 62, 62);
     assert_eq!(partition.pair.active.log_time_facts().count(), 0);
-}
-
-#[test]
-fn an_outage_stops_keep_but_an_id_can_be_used_again() {
-    // The copy has the first timestamp if a Kafka client retries, and a new one if a gateway sends it again.
-    for (by, timestamp, duplicates) in [("reading", 0, 1), ("reading", 41, 1), ("id:/a", 0, 1), ("id:/a", 41, 0)] {
-        let mut partition = Partition::new(&format!("[input.dedup]\nby = '{by}'\nkeep = '10m'\n"));
-        partition.read("meter", 0, 0);
-        partition.prove(1);
-        let (next, seen) = (partition.next(), observation(40));
-        partition.pair.active.observe_input(next, InputObservation { interruption_ms: Some((ms(1), ms(40))), ..seen });
-        partition.prove(40);
-        partition.prove(41);
-        partition.read_record(&Record { timestamp_ms: ms(timestamp), ..reading("meter", 0, "1") }, 41);
-        assert_eq!(partition.pair.active.counters().duplicate, duplicates, "{by} {timestamp}");
-        (42..53).for_each(|now| partition.prove(now));
-        assert_eq!(partition.pair.active.engine.series().identities().len(), 0);
-    }
 }
 
 #[test]
