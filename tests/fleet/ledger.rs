@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 use expected::{Expected, Rules, Window, aggregates};
 use fleet::{METER, Reading};
 use serde_json::Value;
-use settings::DrawnSettings;
+use settings::{DrawnSettings, KEEP_MS};
 
 /// The longest step between two facts. An arrival fact keeps series active for its step, also across a change of the settings.
 const LONG_STEP_MS: i64 = 30_000;
@@ -47,13 +47,15 @@ pub struct Ledger {
     outputs: BTreeMap<(String, String), BTreeMap<i64, Value>>,
     /// `None` unless all settings have the [`alarms::RULES`].
     pub alarms: Option<alarms::Events>,
+    /// Whether the broker sets the timestamps. A copy that a blocked producer holds back for `dedup.keep` must then count.
+    pub is_append_time: bool,
 }
 
 impl Ledger {
     pub fn new(settings: Vec<DrawnSettings>) -> Self {
         let names = settings.iter().flat_map(|settings| &settings.windows).map(|window| window.name);
         let rules = names.filter_map(|name| Some((name, Rules::of(name, &settings)?))).collect();
-        Self { settings, rules, sent: BTreeMap::new(), outputs: BTreeMap::new(), alarms: None }
+        Self { settings, rules, sent: BTreeMap::new(), outputs: BTreeMap::new(), alarms: None, is_append_time: false }
     }
 
     /// A ledger that checks only the [`alarms::RULES`].
@@ -63,9 +65,9 @@ impl Ledger {
 
     pub fn record(&mut self, sent: Sent) {
         let earlier = self.sent.entry(sent.reading.device.clone()).or_default();
-        if !self.settings.iter().any(|settings| settings.dedup)
-            || earlier.iter().rev().all(|earlier| earlier.reading != sent.reading)
-        {
+        let is_kept = |first: &Sent| !self.is_append_time || sent.arrival_ms.start() - first.arrival_ms.end() < KEEP_MS;
+        let is_copy = || earlier.iter().rev().any(|first| first.reading == sent.reading && is_kept(first));
+        if !(self.settings.iter().any(|settings| settings.dedup) && is_copy()) {
             earlier.push(sent);
         }
     }

@@ -50,6 +50,7 @@ impl Oracle {
         let configs =
             settings.iter().map(|it| format!("[input]\ntopic = \"t\"\n{}{rules}", it.toml_for_batches())).collect();
         let mut ledger = Ledger::new(settings);
+        ledger.is_append_time = is_append_time;
         ledger.alarms = has_alarms.then(Default::default);
         let (fleet, next_offsets) = (Fleet::new(seed, partitions, BEGIN_MS), vec![[0; 2]; partitions as usize]);
         Some(Self { fleet, ledger, is_append_time, configs, next_offsets, refusal: None })

@@ -7,6 +7,8 @@ use rand::seq::IndexedRandom as _;
 
 /// How long a value holds in `time_weighted_mean`.
 pub const HOLD_MS: i64 = 1_500;
+/// The value of `dedup.keep`.
+pub const KEEP_MS: i64 = 4_000;
 
 /// One `[[window]]`.
 #[derive(Debug, Clone, Copy)]
@@ -142,7 +144,7 @@ impl DrawnSettings {
         let time = |key: &str, ms: Option<i64>| ms.map(|ms| format!("{key} = \"{ms}ms\"\n")).unwrap_or_default();
         let only = |is_set: bool, text: &str| if is_set { text.to_owned() } else { String::new() };
         let mut text = time("max_outage", self.outage_max_ms) + "[input.device]\npointer = \"/device\"\n";
-        text += &only(self.dedup, "[input.dedup]\nby = \"reading\"\nkeep = \"4s\"\n");
+        text += &only(self.dedup, &format!("[input.dedup]\nby = \"reading\"\nkeep = \"{KEEP_MS}ms\"\n"));
         for window in &self.windows {
             let is_hopping = window.advance_ms < window.size_ms;
             let keys = [
