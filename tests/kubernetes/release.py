@@ -150,6 +150,10 @@ def pods_ready():
     return len(ready)
 
 
+def last_logs() -> str:
+    return str(kubectl("logs", "-l", SELECTOR, "--prefix", "--tail=40", "--ignore-errors", check=False))
+
+
 def volumes():
     return kubectl("get", "pvc", "-o", "jsonpath={.items[*].metadata.name}").split()
 

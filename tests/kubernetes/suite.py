@@ -147,7 +147,7 @@ def main():
                     results.append(one(reader, name, begun))
             except (RuntimeError, ValueError, LookupError, OSError, subprocess.SubprocessError) as error:
                 failed.append(name)
-                say(f"FAILED: {name}: {error}")
+                say(f"FAILED: {name}: {error}\n{release.last_logs()}")
             if file:
                 file.write_text(report())
     finally:
