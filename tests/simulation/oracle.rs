@@ -20,8 +20,6 @@ const TIMER_DELAY_MAX: Duration = Duration::from_secs(3);
 pub struct Oracle {
     pub fleet: Fleet,
     pub ledger: Ledger,
-    /// Whether the input topic has `message.timestamp.type=LogAppendTime`.
-    pub is_append_time: bool,
     /// The configurations: the first one, and those to which operators may change.
     configs: Vec<String>,
     /// For each partition, the offsets of the next output and of the next alarm event that the ledger gets.
@@ -53,7 +51,7 @@ impl Oracle {
         ledger.is_append_time = is_append_time;
         ledger.alarms = has_alarms.then(Default::default);
         let (fleet, next_offsets) = (Fleet::new(seed, partitions, BEGIN_MS), vec![[0; 2]; partitions as usize]);
-        Some(Self { fleet, ledger, is_append_time, configs, next_offsets, refusal: None })
+        Some(Self { fleet, ledger, configs, next_offsets, refusal: None })
     }
 
     /// Whether silence itself gives records.

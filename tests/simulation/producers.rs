@@ -43,7 +43,7 @@ impl Producers {
             _ => FEED_EVERY,
         };
         Self {
-            is_append_time: oracle.as_ref().is_some_and(|oracle| oracle.is_append_time),
+            is_append_time: oracle.as_ref().is_some_and(|oracle| oracle.ledger.is_append_time),
             input,
             oracle,
             gateway: Gateway::default(),
