@@ -233,7 +233,8 @@ def template_to_tls(_: object) -> None:
 
 def kustomize_to_tls(_: object, skips_steps: bool = False) -> None:
     """A user's overlay with a file of its own. The first step keeps the old file, and has none of the new Secrets."""
-    clear(USUAL | {"config.cluster.name": "k8s-kustomize"})
+    # The topics outlive an action, and nodes refuse the changelog of another cluster of their name.
+    clear(USUAL | {"config.cluster.name": "k8s-skipped" if skips_steps else "k8s-kustomize"})
     ours = (WORK / "hotspare.toml").read_text().replace(str(WORK / "files"), "/etc/hotspare/kafka")
     sections = r"(?ms)^\[(?:cluster|kafka|topics|window)\].*?(?=^\[|\Z)"
     patch = textwrap.dedent("""
