@@ -100,13 +100,14 @@ Schedule = Iterator[tuple[int, int, list[float], bool]]
 
 
 def sensors(records: int, metrics: int, chance: random.Random) -> Schedule:
+    """Only a device's very last reading closes its last window. Input that ends without an output would wait 3 s for its commit."""
     regular = records - 2 * DEVICES
     span_ms = regular * WINDOW_MS // (DEVICES * RECORDS_PER_WINDOW)
     end_ms = int(time.time()) // 3600 * HOUR_MS - HOUR_MS
     for number in range(records):
         is_last = number >= regular
         device, time_ms = (
-            ((number - regular) % DEVICES, end_ms + 3 * WINDOW_MS + number - regular)
+            ((number - regular) % DEVICES, end_ms + (number - regular) // DEVICES * WINDOW_MS + number - regular)
             if is_last
             else (chance.randrange(DEVICES), end_ms - span_ms + number * span_ms // regular)
         )

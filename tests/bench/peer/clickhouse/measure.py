@@ -57,10 +57,10 @@ def statements(workload: Workload, bootstrap: str, name: str) -> list[str]:
 
 
 def publish_statement(workload: Workload) -> str:
-    """Writes all windows to Kafka, except those of the last record of each device."""
+    """Writes all windows to Kafka, except those of the last two records of each device."""
     rows = ", ".join(f"('{metric}', {metric}_sum, {metric}_min, {metric}_max)" for metric in workload.metrics)
     return f"""INSERT INTO output SELECT device, row.1, start_ms, records, row.2, row.3, row.4 FROM windows FINAL
-        ARRAY JOIN [{rows}] AS row WHERE start_ms < (SELECT max(start_ms) FROM windows)"""
+        ARRAY JOIN [{rows}] AS row WHERE start_ms < (SELECT max(start_ms) FROM windows) - {WINDOW_MS}"""
 
 
 def wait_until(condition: Callable[[], bool], pause_s: float) -> tuple[float, float]:
