@@ -234,6 +234,40 @@ fn timers_that_fired_after_the_backup_publish_nothing_twice_after_the_replay() {
     operator.run("hotspare verify --config hotspare.toml", 0, &[]);
 }
 
+/// The first run closes the window at once. The replay is a backlog, which waits a minute: longer than the backup is old.
+#[test]
+fn a_window_that_the_replay_closes_later_is_published_once() {
+    let mut operator = Operator::new();
+    let settings = "window = { size = '1h', idle_close = '2m' }\noutput.emit = 'final'";
+    let mut cluster = operator.plan(Broker::shared(), 1).config(settings).start();
+    operator.connect(&cluster, "hotspare.toml");
+    let upload = |cluster: &TestCluster<'_>, device: &str, timestamp: i64| {
+        let reading = |ts: i64| serde_json::json!({"device": device, "ts": ts, "value": 1}).to_string();
+        let record = |ts| Rec { timestamp, ..Rec::new(0, device, reading(ts)) };
+        cluster.broker.produce(&cluster.topic, &[timestamp - 7_200_000, timestamp].map(record));
+    };
+    let finals = |cluster: &TestCluster<'_>, device: &str| {
+        let outputs = cluster.broker.read_committed(&cluster.output_topic());
+        outputs.iter().filter(|it| it.text().contains(device)).count()
+    };
+    send(&cluster, "early", 1);
+    cluster.wait_consumed();
+    operator.run("hotspare state export backup --config hotspare.toml", 0, &[]);
+    let timestamp = wall_clock_ms() - 50_000;
+    upload(&cluster, "meter", timestamp);
+    cluster.wait_until("its window is closed", WITHIN, |it| (finals(it, "meter") == 1).then_some(()));
+    lose_changelog_while_stopped(&mut cluster);
+    cluster.wait_until("the upload is a backlog", WITHIN, |_| (wall_clock_ms() > timestamp + 62_000).then_some(()));
+    operator.run("hotspare state reseed backup --config hotspare.toml", 0, &[]);
+    // Its timer is the last to fire.
+    upload(&cluster, "witness", timestamp);
+    cluster.wait_consumed();
+    operator.run("hotspare verify --config hotspare.toml", 0, &[]);
+    cluster.wait_until("both windows are closed", WITHIN * 2, |it| (finals(it, "witness") == 1).then_some(()));
+    assert_eq!(finals(&cluster, "meter"), 1);
+    operator.run("hotspare verify --config hotspare.toml", 0, &[]);
+}
+
 #[test]
 fn silences_that_were_reported_after_the_backup_are_cleared_in_turn() {
     let mut operator = Operator::new();

@@ -113,8 +113,10 @@ impl TopicPublisher {
             return;
         }
         // A replayed record restarts timeouts, so a timer of those commits can fire a second time after the replay.
-        // It has waited for at most the age of the state.
-        let lost_ms = wall_clock_ms().saturating_sub(clock.waited_until_ms).clamp(0, AHEAD_FOR_MAX_MS);
+        // It has waited for at most the age of the state. A window can take longer: outages extend its wait, and a replay
+        // can be a backlog, whose leaps wait for a timer. Its note delays nothing, while an alarm's note delays an all-clear.
+        let age_ms = wall_clock_ms().saturating_sub(clock.waited_until_ms).clamp(0, AHEAD_FOR_MAX_MS);
+        let lost_ms = if self.topic == Topic::Output { AHEAD_FOR_MAX_MS } else { age_ms };
         receipt.ahead_for_ms = receipt.ahead_for_ms.max(lost_ms + 4 * clock.step_ms + clock.tolerance_ms);
         receipt.abandoned.push(offsets);
         receipt.abandoned.drain(..receipt.abandoned.len().saturating_sub(ABANDONED_MAX));

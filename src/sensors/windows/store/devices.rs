@@ -41,6 +41,12 @@ impl Store {
         self.engine.is_replaying_input()
     }
 
+    /// Whether a lost commit has published the final output of this output's window, which the restored state has yet to close.
+    #[must_use]
+    pub fn has_noted_final(&self, device: &[u8], output: &[u8]) -> bool {
+        self.engine.has_noted_final(device, output)
+    }
+
     /// Whether a restored state has to pass through every version, to reproduce the events that are already published. That outlasts the
     /// replay of the input.
     #[must_use]

@@ -184,7 +184,7 @@ impl<'a> Check<'a> {
         let topics_begin = self.find_begin(start.as_ref(), &replayed)?;
         let since_ms = topics_begin.state_ms;
         // This decides which labels are compared, so it precedes the outputs of overdue timers.
-        let (outputs, last_output_ms) = self.read_outputs(&topics_begin, &replayed.origin.receipts)?;
+        let (outputs, last_output_ms) = self.read_outputs(&topics_begin, &replayed)?;
         let progress = replayed.store.progress().cloned();
         let had_overdue_timers = self.fire_overdue(&mut replayed.store)?;
         let changelog = &replayed.store;

@@ -110,6 +110,10 @@ impl Engine {
         }
     }
 
+    pub(crate) fn has_noted_final(&self, device: &[u8], output: &[u8]) -> bool {
+        OutputPositions::of(device, output).is_some_and(|found| self.notes.contains(found.of_final))
+    }
+
     /// Whether this output, or a newer one of its window, is published.
     fn take_output(&mut self, device: &[u8], output: &[u8]) -> bool {
         let Some(found) = OutputPositions::of(device, output) else { return false };

@@ -88,7 +88,8 @@ impl Check<'_> {
     }
 
     /// Reads the output topic, and returns the number of outputs and the timestamp of the last one.
-    pub(super) fn read_outputs(&mut self, begin: &Begin, newest: &Receipts) -> Result<(u64, i64), VerifyError> {
+    pub(super) fn read_outputs(&mut self, begin: &Begin, changelog: &Changelog) -> Result<(u64, i64), VerifyError> {
+        let newest = &changelog.origin.receipts;
         if !self.options.against.output {
             return Ok((0, i64::MIN));
         }
@@ -110,10 +111,13 @@ impl Check<'_> {
             {
                 self.outputs.judge_from(record.offset.0);
             }
-            // Timers decide which states of an open window are published. A final output must be right in any case.
-            let is_abandoned_state = is_abandoned(newest.output.as_ref(), record.offset)
-                && OutputKey::of(record.value.unwrap_or_default()).is_some_and(|key| !key.is_final);
-            if is_abandoned_state || begin.replaced_ms.is_some_and(|replaced_ms| record.timestamp_ms <= replaced_ms) {
+            // Timers decide which states of an open window are published. A final output must be right once the restored
+            // state has closed its window too.
+            let (device, output) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
+            let is_unchecked = is_abandoned(newest.output.as_ref(), record.offset)
+                && (OutputKey::of(output).is_some_and(|key| !key.is_final)
+                    || changelog.store.has_noted_final(device, output));
+            if is_unchecked || begin.replaced_ms.is_some_and(|replaced_ms| record.timestamp_ms <= replaced_ms) {
                 self.outputs.read_earlier(record.key, record.value);
             } else {
                 self.outputs.read(record.offset.0, record.key, record.value, &mut self.findings);
