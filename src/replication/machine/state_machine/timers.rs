@@ -79,11 +79,15 @@ pub struct Clock {
     pub step_ms: i64,
     /// While timers run that an outage would stop: how often the active has to look for one.
     pub outage_check_ms: Option<i64>,
+    /// The end of the last outage, which has stopped the timers.
+    pub outage_end_ms: Option<i64>,
     /// How much too early the state may take the arrival of a record to be. Ticks stay this far behind, so that no timeout is cut short.
     pub tolerance_ms: i64,
 }
 
 impl Clock {
+    /// The longest wait that a backlog or the end of an outage adds to a timer.
+    pub const EXTRA_WAIT_MAX_MS: i64 = 60_000;
     /// Brokers' clocks may differ by this much without an alarm.
     const AHEAD_MAX_MS: i64 = 10_000;
 

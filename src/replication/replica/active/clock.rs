@@ -228,6 +228,7 @@ mod tests {
         is_real_time: true,
         step_ms: 1_000,
         outage_check_ms: None,
+        outage_end_ms: None,
         tolerance_ms: 0,
     };
 

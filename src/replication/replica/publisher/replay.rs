@@ -52,7 +52,7 @@ impl Publisher {
                 Some(_) => ReplayStage::Noting,
                 None if own.receipt.ahead_from.is_none() => ReplayStage::Void,
                 None if is_caught_up => {
-                    own.receipt.ahead_for_ms = (own.receipt.ahead_for_ms - waited_ms).max(0);
+                    own.count_down(waited_ms, clock);
                     if own.receipt.ahead_for_ms > 0 && clock.is_used { ReplayStage::Timers } else { ReplayStage::Done }
                 }
                 None if matches!(before, ReplayStage::Timers | ReplayStage::Done) => before,
@@ -80,6 +80,15 @@ impl Publisher {
 impl TopicPublisher {
     fn unnoted(&self) -> Option<&Unnoted> {
         self.receipt.unnoted.as_ref().filter(|unnoted| !unnoted.offsets.is_empty() || unnoted.voids_notes)
+    }
+
+    /// The notes of outputs do not age while an outage can still hold back the timer of a window. An alarm that outlasts its
+    /// note is cleared and raised again, but a window would be published twice.
+    fn count_down(&mut self, waited_ms: i64, clock: Clock) {
+        let resumes_ms = clock.outage_end_ms.map(|end_ms| end_ms + Clock::EXTRA_WAIT_MAX_MS);
+        if self.topic != Topic::Output || resumes_ms < Some(clock.waited_until_ms) {
+            self.receipt.ahead_for_ms = (self.receipt.ahead_for_ms - waited_ms).max(0);
+        }
     }
 
     /// Continues the replay of an earlier tenure, in a topic with this end.
@@ -113,12 +122,30 @@ impl TopicPublisher {
             return;
         }
         // A replayed record restarts timeouts, so a timer of those commits can fire a second time after the replay.
-        // It has waited for at most the age of the state. A window can take longer: outages extend its wait, and a replay
-        // can be a backlog, whose leaps wait for a timer. Its note delays nothing, while an alarm's note delays an all-clear.
-        let age_ms = wall_clock_ms().saturating_sub(clock.waited_until_ms).clamp(0, AHEAD_FOR_MAX_MS);
-        let lost_ms = if self.topic == Topic::Output { AHEAD_FOR_MAX_MS } else { age_ms };
+        // It has waited for at most the age of the state. A window can also wait because only the replay is a backlog.
+        let least_ms = if self.topic == Topic::Output { Clock::EXTRA_WAIT_MAX_MS } else { 0 };
+        let lost_ms = wall_clock_ms().saturating_sub(clock.waited_until_ms).clamp(least_ms, AHEAD_FOR_MAX_MS);
         receipt.ahead_for_ms = receipt.ahead_for_ms.max(lost_ms + 4 * clock.step_ms + clock.tolerance_ms);
         receipt.abandoned.push(offsets);
         receipt.abandoned.drain(..receipt.abandoned.len().saturating_sub(ABANDONED_MAX));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hotspare_machine::changelog::Receipt;
+
+    use super::*;
+
+    #[test]
+    fn the_notes_of_outputs_do_not_age_in_the_minute_after_an_outage() {
+        let left_ms = |topic, outage_end_ms| {
+            let mut own = TopicPublisher::new(topic, Receipt { ahead_for_ms: 5_000, ..Receipt::default() });
+            own.count_down(1_000, Clock { waited_until_ms: 100_000, outage_end_ms, ..Clock::default() });
+            own.receipt.ahead_for_ms
+        };
+        let ends_ms = [None, Some(39_999), Some(40_000), Some(100_000)];
+        assert_eq!(ends_ms.map(|end_ms| left_ms(Topic::Output, end_ms)), [4_000, 4_000, 5_000, 5_000]);
+        assert_eq!(ends_ms.map(|end_ms| left_ms(Topic::Alarms, end_ms)), [4_000; 4]);
     }
 }

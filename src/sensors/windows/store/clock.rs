@@ -144,6 +144,7 @@ impl Store {
             is_real_time: facts.last_arrival().is_some(),
             step_ms: if is_coarse { settings.time_step_ms() } else { Settings::TIME_STEP_MIN_MS },
             outage_check_ms: heeds_outages.then(|| settings.time_step_ms()),
+            outage_end_ms: facts.outages().next_back().map(|(_, end_ms)| end_ms),
             tolerance_ms: self.engine.time().arrival_tolerance_ms(),
         }
     }

@@ -10,6 +10,7 @@ use hotspare_advice::replay::{Commits, Replay, Schedule, TIMERS_MAX};
 use hotspare_config::Config;
 use hotspare_device_table::TableReader;
 use hotspare_kafka::{Topic, Topics};
+use hotspare_machine::replay::{Deduplication, Destination};
 use hotspare_machine::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::{Counters, Origin, Progress, Receipts};
@@ -239,10 +240,10 @@ impl<'a> Check<'a> {
         }
         published::check_deleted(&readers, against, topics_begin.published_ms, findings.lost - lost_entries)?;
         published::load_examples(&readers, &mut findings)?;
-        if let Some(folder) = options
-            .states
-            .as_ref()
-            .filter(|_| against.changelog && reaches_newest && !had_overdue_timers && findings.is_clean())
+        // The next run has to judge the outputs that are still noted.
+        let is_complete = reaches_newest && !had_overdue_timers && !changelog.has_notes(Destination::Outputs);
+        if let Some(folder) =
+            options.states.as_ref().filter(|_| against.changelog && is_complete && findings.is_clean())
         {
             start::save(folder, config, options, &replayed)?;
         }

@@ -1,5 +1,7 @@
 //! What log time does to a series: `idle_close`, `retention` and `emit = "on_time"`. SEMANTICS 7.
 
+use hotspare_machine::state_machine::Clock;
+
 use super::Series;
 use super::definition::Definition;
 use crate::settings::{Emit, Settings, WindowSettings};
@@ -8,7 +10,7 @@ use crate::settings::{Emit, Settings, WindowSettings};
 const EDGE_WAIT_MS: i64 = 60_000;
 /// A leap counts once its series has been silent for this long. Log time passes only at the end of the input, so the backlog has
 /// no next reading then.
-pub(crate) const LEAP_WAIT_MS: i64 = 60_000;
+pub(crate) const LEAP_WAIT_MS: i64 = Clock::EXTRA_WAIT_MAX_MS;
 
 /// The action to take at a deadline. The numbers are indices of `[[window]]` tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::ControlFlow;
 
+use hotspare_machine::state_machine::Clock;
 use hotspare_types::Offset;
 
 use super::digest::EntryWriter;
@@ -12,7 +13,7 @@ use crate::changelog::{EntryKey, Fact, InputOutageKind, Release, TableSwitch, Ti
 use crate::store::open_batch::OpenBatch;
 
 /// How long producers may take to reconnect after an outage.
-const RECONNECT_MAX_MS: i64 = 60_000;
+const RECONNECT_MAX_MS: i64 = Clock::EXTRA_WAIT_MAX_MS;
 
 /// The limit for each of log-time, arrival and hold facts. At one a second, a daily `verify` still finds them all.
 pub(crate) const FACTS_MAX: usize = 100_000;
