@@ -262,10 +262,10 @@ fn a_window_that_the_replay_closes_later_is_published_once() {
     // Its timer is the last to fire.
     upload(&cluster, "witness", timestamp);
     cluster.wait_consumed();
-    operator.run("hotspare verify --config hotspare.toml", 0, &[]);
+    operator.run("hotspare verify --states states --config hotspare.toml\ntest ! -e states/0", 0, &[]);
     cluster.wait_until("both windows are closed", WITHIN * 2, |it| (finals(it, "witness") == 1).then_some(()));
     assert_eq!(finals(&cluster, "meter"), 1);
-    operator.run("hotspare verify --config hotspare.toml", 0, &[]);
+    operator.run("hotspare verify --states states --config hotspare.toml\ntest -e states/0", 0, &[]);
 }
 
 #[test]

@@ -10,7 +10,6 @@ use hotspare_advice::replay::{Commits, Replay, Schedule, TIMERS_MAX};
 use hotspare_config::Config;
 use hotspare_device_table::TableReader;
 use hotspare_kafka::{Topic, Topics};
-use hotspare_machine::replay::{Deduplication, Destination};
 use hotspare_machine::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::{Counters, Origin, Progress, Receipts};
@@ -104,6 +103,8 @@ struct Check<'a> {
     alarms: Option<AlarmCheck>,
     tables: TableReader<'a>,
     findings: Findings,
+    /// Whether a later run has to judge final outputs that a restored state has yet to compute again.
+    has_unjudged_finals: bool,
 }
 
 /// Saves the current state in `options.states` as the starting point of a later verification.
@@ -149,6 +150,7 @@ impl<'a> Check<'a> {
                 .then(|| AlarmCheck::new(partition, folder.clone())),
             tables: TableReader::new(log),
             findings: Findings::default(),
+            has_unjudged_finals: false,
         }
     }
 
@@ -240,8 +242,7 @@ impl<'a> Check<'a> {
         }
         published::check_deleted(&readers, against, topics_begin.published_ms, findings.lost - lost_entries)?;
         published::load_examples(&readers, &mut findings)?;
-        // The next run has to judge the outputs that are still noted.
-        let is_complete = reaches_newest && !had_overdue_timers && !changelog.has_notes(Destination::Outputs);
+        let is_complete = reaches_newest && !had_overdue_timers && !self.has_unjudged_finals;
         if let Some(folder) =
             options.states.as_ref().filter(|_| against.changelog && is_complete && findings.is_clean())
         {

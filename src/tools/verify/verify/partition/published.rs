@@ -114,9 +114,10 @@ impl Check<'_> {
             // Timers decide which states of an open window are published. A final output must be right once the restored
             // state has closed its window too.
             let (device, output) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
-            let is_unchecked = is_abandoned(newest.output.as_ref(), record.offset)
-                && (OutputKey::of(output).is_some_and(|key| !key.is_final)
-                    || changelog.store.has_noted_final(device, output));
+            let is_abandoned = is_abandoned(newest.output.as_ref(), record.offset);
+            let is_noted = is_abandoned && changelog.store.has_noted_final(device, output);
+            self.has_unjudged_finals |= is_noted;
+            let is_unchecked = is_noted || (is_abandoned && OutputKey::of(output).is_some_and(|key| !key.is_final));
             if is_unchecked || begin.replaced_ms.is_some_and(|replaced_ms| record.timestamp_ms <= replaced_ms) {
                 self.outputs.read_earlier(record.key, record.value);
             } else {
