@@ -208,6 +208,11 @@ fn send(cluster: &TestCluster<'_>, device: &str, value: i64) {
     cluster.broker.produce(&cluster.topic, &[0, 1].map(|partition| reading(partition, device, value)));
 }
 
+fn finals(cluster: &TestCluster<'_>, device: &str) -> usize {
+    let outputs = cluster.broker.read_committed(&cluster.output_topic());
+    outputs.iter().map(Rec::text).filter(|it| it.contains(device) && it.contains("\"final\":true")).count()
+}
+
 #[test]
 fn timers_that_fired_after_the_backup_publish_nothing_twice_after_the_replay() {
     let mut operator = Operator::new();
@@ -215,10 +220,6 @@ fn timers_that_fired_after_the_backup_publish_nothing_twice_after_the_replay() {
         [[alarm]]\nname = 'high'\nraise = 'value > 5'\nfor = '3s'";
     let mut cluster = operator.plan(Broker::shared(), 1).config(settings).start();
     operator.connect(&cluster, "hotspare.toml");
-    let finals = |cluster: &TestCluster<'_>, device: &str| {
-        let outputs = cluster.broker.read_committed(&cluster.output_topic());
-        outputs.iter().map(Rec::text).filter(|it| it.contains(device) && it.contains("\"final\":true")).count()
-    };
     send(&cluster, "early", 1);
     cluster.wait_consumed();
     operator.run("hotspare state export backup --config hotspare.toml", 0, &[]);
@@ -245,10 +246,6 @@ fn a_window_that_the_replay_closes_later_is_published_once() {
         let reading = |ts: i64| serde_json::json!({"device": device, "ts": ts, "value": 1}).to_string();
         let record = |ts| Rec { timestamp, ..Rec::new(0, device, reading(ts)) };
         cluster.broker.produce(&cluster.topic, &[timestamp - 7_200_000, timestamp].map(record));
-    };
-    let finals = |cluster: &TestCluster<'_>, device: &str| {
-        let outputs = cluster.broker.read_committed(&cluster.output_topic());
-        outputs.iter().filter(|it| it.text().contains(device)).count()
     };
     send(&cluster, "early", 1);
     cluster.wait_consumed();
