@@ -22,6 +22,7 @@
 //! | 25 published run | topic, hash of a sequence, first position | the last position that lost commits have published (`note.rs`) |
 //! | 26 undecided alarm | hashes of device and id | the `raised` event of a lost commit (`note.rs`) |
 //! | 27 table switch | input offset, log time, version | when the partition switched to a version of the device table (`fact.rs`) |
+//! | 28 confirmation | input offset, index of a reading, watermark | when a replay repeated a watermark of lost commits (`fact.rs`) |
 //!
 //! Variable-length integers use the shortest LEB128 form, and all other numbers are big-endian. Every state has exactly
 //! one encoding, and decoders refuse all others.
@@ -48,7 +49,7 @@ pub(crate) use auxiliary::{Bookmark, Codec, FoldState, PendingPoint, Subtotal};
 pub use counters::{Counters, RejectionCounts};
 pub use entry::{EntryKey, WindowKey};
 pub(crate) use entry::{decode_window, last_ms_of, read_window_value, write_window_value};
-pub use fact::{Fact, InputOutageKind, Release, ReplayPoint, TableSwitch, Timestamps};
+pub use fact::{Confirmation, Fact, InputOutageKind, Release, ReplayPoint, TableSwitch, Timestamps};
 pub use hotspare_machine::changelog::{ChangelogError, Headers, ImportSource, Origin, Receipt, Receipts, VERSION};
 pub use note::{AlarmKey, NoteKey, RunKey};
 pub use progress::Progress;
@@ -83,6 +84,7 @@ pub mod kind {
     pub const PUBLISHED_RUN: u8 = 25;
     pub const UNDECIDED_ALARM: u8 = 26;
     pub const TABLE_SWITCH: u8 = 27;
+    pub const CONFIRMATION: u8 = 28;
 }
 
 /// The version byte of window, series and subject values that do not fit format version 1.

@@ -259,10 +259,50 @@ fn a_window_that_the_replay_closes_later_is_published_once() {
     // Its timer is the last to fire.
     upload(&cluster, "witness", timestamp);
     cluster.wait_consumed();
-    operator.run("hotspare verify --states states --config hotspare.toml\ntest ! -e states/0", 0, &[]);
+    operator.run(
+        "hotspare verify --states states --config hotspare.toml\ntest ! -e states/0",
+        0,
+        &["no state is saved"],
+    );
     cluster.wait_until("both windows are closed", WITHIN * 2, |it| (finals(it, "witness") == 1).then_some(()));
     assert_eq!(finals(&cluster, "meter"), 1);
     operator.run("hotspare verify --states states --config hotspare.toml\ntest -e states/0", 0, &[]);
+}
+
+/// With the default windows. The replay of `logger` is a backlog, and the restore undoes the end of `returning`.
+#[test]
+fn a_restore_neither_counts_a_late_reading_nor_hides_a_new_one() {
+    const HOUR_MS: i64 = 3_600_000;
+    let mut operator = Operator::new();
+    let settings = "window = { size = '1h', grace = '5m', idle_close = '35d' }\noutput.emit = 'final'";
+    let mut cluster = operator.plan(Broker::shared(), 1).config(settings).start();
+    operator.connect(&cluster, "hotspare.toml");
+    let (timestamp, start) = (wall_clock_ms(), wall_clock_ms() / HOUR_MS * HOUR_MS - 4 * HOUR_MS);
+    let upload = |cluster: &TestCluster<'_>, device: &str, timestamp: i64, times: &[i64]| {
+        let reading = |ts: i64| serde_json::json!({"device": device, "ts": start + ts, "value": 1}).to_string();
+        let records = Vec::from_iter(times.iter().map(|ts| Rec { timestamp, ..Rec::new(0, device, reading(*ts)) }));
+        cluster.broker.produce(&cluster.topic, &records);
+    };
+    upload(&cluster, "returning", timestamp, &[0]);
+    cluster.wait_consumed();
+    operator.run("hotspare state export backup --config hotspare.toml", 0, &[]);
+    let timestamp = wall_clock_ms() - 20_000;
+    upload(&cluster, "logger", timestamp, &[0, 3 * HOUR_MS, 1_000]);
+    operator.run("hotspare forget-device returning --wait 90s", 0, &[]);
+    cluster.wait_until("both windows are closed", WITHIN, |it| {
+        (finals(it, "logger") + finals(it, "returning") == 2).then_some(())
+    });
+    lose_changelog_while_stopped(&mut cluster);
+    cluster.wait_until("the upload is a backlog", WITHIN, |_| (wall_clock_ms() > timestamp + 62_000).then_some(()));
+    operator.run("hotspare state reseed backup --config hotspare.toml", 0, &[]);
+    cluster.wait_consumed();
+    operator.run("hotspare verify --config hotspare.toml", 0, &[]);
+    upload(&cluster, "logger", wall_clock_ms(), &[3 * HOUR_MS + 1_000]);
+    upload(&cluster, "returning", wall_clock_ms(), &[1_000, 2_000, 3 * HOUR_MS]);
+    cluster.wait_until("the fuller window is published", WITHIN, |it| (finals(it, "returning") == 2).then_some(()));
+    let outputs = cluster.broker.read_committed(&cluster.output_topic());
+    let counts = outputs.iter().map(|it| it.text().parse::<serde_json::Value>().expect("JSON")["count"].clone());
+    assert_eq!(Vec::from_iter(counts), [1, 1, 3]);
 }
 
 #[test]

@@ -84,7 +84,12 @@ impl<'a> EntryKey<'a> {
             }
             (&kind::SERIES, rest) => series::read_series_key(rest).map(EntryKey::Series),
             (
-                &kind @ (kind::LOG_TIME | kind::ARRIVAL | kind::CLOCK | kind::OUTAGE..=kind::HOLD | kind::TABLE_SWITCH),
+                &kind @ (kind::LOG_TIME
+                | kind::ARRIVAL
+                | kind::CLOCK
+                | kind::OUTAGE..=kind::HOLD
+                | kind::TABLE_SWITCH
+                | kind::CONFIRMATION),
                 rest,
             ) => Fact::read_key(kind, rest).map(EntryKey::Fact),
             (&kind::IDENTITY, rest) => {

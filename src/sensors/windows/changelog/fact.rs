@@ -49,6 +49,24 @@ pub enum Fact {
     Release(Release),
     /// The real time of a switch of the device table. The last one names the version in force.
     TableSwitch(TableSwitch),
+    /// The arrival of the record.
+    Confirmation(Confirmation),
+}
+
+/// Lost commits had found a reading late. So the watermark of its series rises just before the reading.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Confirmation {
+    pub offset: Offset,
+    /// The place of the reading in its record.
+    pub index: u64,
+    pub watermark_ms: i64,
+}
+
+impl Confirmation {
+    fn read(offset: Offset, bytes: &[u8]) -> Option<Self> {
+        let (&[index, watermark], []) = bytes.as_chunks() else { return None };
+        Some(Self { offset, index: u64::from_be_bytes(index), watermark_ms: i64::from_be_bytes(watermark) })
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -195,7 +213,8 @@ impl Fact {
             | Self::Outage(..)
             | Self::Hold(..)
             | Self::Release(_)
-            | Self::TableSwitch(_) => {
+            | Self::TableSwitch(_)
+            | Self::Confirmation(_) => {
                 unreachable!("a fact with an offset")
             }
         }
@@ -210,12 +229,16 @@ impl Fact {
             Self::Hold(_, offset) => (kind::HOLD, offset.0),
             Self::Release(release) => (kind::RELEASE, release.point.before.0),
             Self::TableSwitch(switch) => (kind::TABLE_SWITCH, switch.point.before.0),
+            Self::Confirmation(confirmation) => (kind::CONFIRMATION, confirmation.offset.0),
             single => (kind::CLOCK, single.index() as i64),
         };
         out.push(kind);
         out.extend_from_slice(&number.to_be_bytes());
         match self {
             Self::Outage(from_ms, ..) | Self::Hold(from_ms, _) => out.extend_from_slice(&from_ms.to_be_bytes()),
+            Self::Confirmation(it) => {
+                out.extend([it.index.to_be_bytes(), it.watermark_ms.to_be_bytes()].as_flattened())
+            }
             Self::Release(release) => release.write(out),
             Self::TableSwitch(switch) => switch.write(out),
             _ => {}
@@ -230,6 +253,7 @@ impl Fact {
             kind::OUTAGE => Some(Self::Outage(from_ms?, Offset(number), InputOutageKind::Unreadable)),
             kind::SILENT_TOPIC => Some(Self::Outage(from_ms?, Offset(number), InputOutageKind::SilentTopic)),
             kind::HOLD => Some(Self::Hold(from_ms?, Offset(number))),
+            kind::CONFIRMATION => Confirmation::read(Offset(number), rest).map(Self::Confirmation),
             kind::RELEASE => Release::read(Offset(number), rest).map(Self::Release),
             kind::TABLE_SWITCH => TableSwitch::read(Offset(number), rest).map(Self::TableSwitch),
             _ if !rest.is_empty() => None,
@@ -338,6 +362,9 @@ mod tests {
         let release = Release { point, kind: ReleaseKind::Forgotten, name: NameHash { device: 5, metric: 6 } };
         let key = [&[22][..], &[9i64, 1, 7, 5, 6].map(i64::to_be_bytes).concat(), &[2]].concat();
         assert_eq!(EntryKey::decode(&key), Some(EntryKey::Fact(Fact::Release(release))));
+        let confirmation = Confirmation { offset: Offset(9), index: 1, watermark_ms: 7 };
+        let key = [&[28][..], &[9i64, 1, 7].map(i64::to_be_bytes).concat()].concat();
+        assert_eq!(EntryKey::decode(&key), Some(EntryKey::Fact(Fact::Confirmation(confirmation))));
         assert_eq!(Fact::read_key(kind::LOG_TIME, &(-1i64).to_be_bytes()), None);
         for (arrival, value) in [
             (Timestamps::Broker(0), -1),

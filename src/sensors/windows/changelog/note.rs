@@ -6,7 +6,7 @@ use super::kind;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoteKey {
-    /// The value is the last position of the run.
+    /// The value is the last position of the run, or a number of readings.
     Run(RunKey),
     /// The value is the `raised` event of an alarm that is open in the topic, and not known to be open in the state.
     Alarm(AlarmKey),

@@ -19,11 +19,11 @@ mod troubles;
 
 use hotspare_machine::batch::BatchSize;
 use hotspare_readings::Outcome;
-use hotspare_types::PartitionId;
 use hotspare_types::sensors::rejection::IdleLosses;
+use hotspare_types::{Offset, PartitionId};
 
 use self::overdue::Overdue;
-use self::replay::Replay;
+use self::replay::{Replay, Suspects};
 use self::troubles::Troubles;
 use super::alarms::{AlarmRunner, AlarmState};
 use super::ids::SeriesId;
@@ -91,6 +91,8 @@ struct Totals {
 /// The progress within one input record. The buffers are reused.
 #[derive(Debug, Default)]
 struct CurrentRecord {
+    offset: Offset,
+    suspects: Suspects,
     part: Part,
     /// The outcomes so far.
     outcomes: Vec<Outcome>,

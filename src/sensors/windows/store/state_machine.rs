@@ -254,7 +254,7 @@ impl Timers for Store {
 
 impl Deduplication for Store {
     fn note_published(&mut self, record: PublishedRecord<'_>) {
-        self.engine.note_published(record);
+        self.engine.note_published(&self.settings, record);
     }
 
     fn has_notes(&self, destination: Destination) -> bool {

@@ -17,6 +17,7 @@ mod pair;
 mod query;
 mod records;
 mod replay;
+mod restores;
 mod scaling;
 
 use std::sync::Arc;

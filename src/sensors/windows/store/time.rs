@@ -304,6 +304,7 @@ impl Time {
             // Later offsets will name other records.
             self.facts.delete(open, |fact, value| match fact {
                 Fact::LogTime(offset) | Fact::Arrival(offset) => offset > from,
+                Fact::Confirmation(confirmation) => confirmation.offset >= from,
                 Fact::ReplayFrom => value > from.0,
                 _ => false,
             });
@@ -390,6 +391,7 @@ impl Time {
         self.facts.delete(open, |fact, _| {
             matches!(fact, Fact::LogTime(_) | Fact::Arrival(_) | Fact::Outage(..) | Fact::Hold(..) | Fact::ReplayFrom)
                 || matches!(fact, Fact::HistoryUntil | Fact::HistoryEnded | Fact::Release(_) | Fact::TableSwitch(_))
+                || matches!(fact, Fact::Confirmation(_))
         });
         self.facts.change(Fact::Arrival(Offset(0)), arrival.map(Timestamps::value), open);
         for (fact, value) in kept {

@@ -6,7 +6,7 @@ use hotspare_machine::state_machine::Timers;
 use hotspare_types::Offset;
 
 use super::Store;
-use crate::changelog::{Fact, InputOutageKind, Timestamps};
+use crate::changelog::{Confirmation, Fact, InputOutageKind, Timestamps};
 
 /// A fact that applies just before an input record.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +22,8 @@ pub enum TimeFact {
     /// Holds the offset at which the history is to end.
     HistoryBegins(Offset),
     HistoryEnds,
+    /// Holds the arrival of the record.
+    Confirmation(Confirmation, i64),
 }
 
 impl TimeFact {
@@ -42,6 +44,11 @@ impl TimeFact {
             }
             Self::HistoryEnds => store.end_history(before, timers_max),
             Self::Hold { from_ms, held_ms } => store.record_hold(before, from_ms, held_ms, timers_max),
+            Self::Confirmation(confirmation, arrival_ms) => {
+                let fact = Fact::Confirmation(confirmation);
+                store.engine.change_time(|time, open| time.facts_mut().change(fact, Some(arrival_ms), open));
+                true
+            }
             Self::Outage(from_ms, to_ms, kind) => {
                 store.record_outage(before, from_ms, to_ms, kind);
                 true
@@ -58,6 +65,7 @@ pub fn recorded_facts(state: &Store) -> VecDeque<(Offset, TimeFact)> {
         Fact::Arrival(from) => Some((from, TimeFact::Arrival(Timestamps::from_value(value)))),
         Fact::Outage(from_ms, before, kind) => Some((before, TimeFact::Outage(from_ms, value, kind))),
         Fact::Hold(from_ms, before) => Some((before, TimeFact::Hold { from_ms, held_ms: value })),
+        Fact::Confirmation(it) => Some((it.offset, TimeFact::Confirmation(it, value))),
         Fact::HistoryUntil | Fact::HistoryEnded => Some((Offset(0), TimeFact::HistoryBegins(Offset(value)))),
         _ => None,
     });
@@ -69,6 +77,7 @@ pub fn recorded_facts(state: &Store) -> VecDeque<(Offset, TimeFact)> {
         TimeFact::LogTime(time_ms) => (*offset, time_ms, 1),
         TimeFact::Outage(from_ms, ..) => (*offset, from_ms, 2),
         TimeFact::Arrival(_) => (*offset, i64::MAX, 2),
+        TimeFact::Confirmation(..) => (*offset, i64::MAX, 3),
     });
     facts.into()
 }

@@ -112,7 +112,7 @@ impl Schedule {
             (TimeFact::LogTime(log_time_ms), Some(change_ms)) if *before == offset => log_time_ms <= change_ms,
             (TimeFact::Hold { from_ms, .. }, Some(change_ms)) if *before == offset => from_ms <= change_ms,
             (TimeFact::Outage(from_ms, ..), Some(change_ms)) if *before == offset => from_ms < change_ms,
-            (TimeFact::Arrival(_), Some(_)) => *before < offset,
+            (TimeFact::Arrival(_) | TimeFact::Confirmation(..), Some(_)) => *before < offset,
             _ => *before <= offset,
         };
         while let Some((before, fact)) = self.facts.pop_front_if(is_due) {

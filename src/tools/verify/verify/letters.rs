@@ -5,6 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 
+use hotspare_machine::record::OFFSET_HEADER;
 use hotspare_types::PartitionId;
 use hotspare_windows::store::DeadLetter;
 use xxhash_rust::xxh3::Xxh3;
@@ -70,7 +71,7 @@ impl DeadLetterCheck {
         headers: &Headers<'_>,
     ) -> Option<()> {
         // Use the last header with this name, because the original record may have had one too.
-        let (_, text) = headers.iter().rev().find(|(name, _)| name == "hotspare.offset")?;
+        let (_, text) = headers.iter().rev().find(|(name, _)| name == OFFSET_HEADER)?;
         let input_offset = std::str::from_utf8((*text)?).ok()?.parse().ok()?;
         let hash = hash(key, value, headers.iter().map(|(name, value)| (name.as_ref(), *value)));
         self.rows.push([input_offset, source, offset.cast_unsigned(), hash, 0, 0]);

@@ -51,6 +51,8 @@ pub struct PartitionReport {
     pub migrated_at: Option<Offset>,
     /// The commit that completed the last reseed of the changelog.
     pub reseeded_at: Option<u64>,
+    /// Whether `--states` has saved nothing, because some results cannot be checked yet.
+    pub saving_postponed: bool,
     /// Input records that were deleted before they were read, as `restart-input` recorded them.
     pub input_lost: u64,
     /// The input offset at which the recomputation ended (exclusive).
@@ -243,9 +245,8 @@ impl<'a> Check<'a> {
         published::check_deleted(&readers, against, topics_begin.published_ms, findings.lost - lost_entries)?;
         published::load_examples(&readers, &mut findings)?;
         let is_complete = reaches_newest && !had_overdue_timers && !self.has_unjudged_finals;
-        if let Some(folder) =
-            options.states.as_ref().filter(|_| against.changelog && is_complete && findings.is_clean())
-        {
+        let states = options.states.as_ref().filter(|_| against.changelog && findings.is_clean());
+        if let Some(folder) = states.filter(|_| is_complete) {
             start::save(folder, config, options, &replayed)?;
         }
         let (counters, before) = (clean.counters(), &begin.counters);
@@ -258,6 +259,7 @@ impl<'a> Check<'a> {
             input_restarted_at: Some(replayed.origin.begun_anew_at).filter(|commit| *commit > 0),
             migrated_at: config.settings().migration().map(|change| change.offset),
             reseeded_at: Some(replayed.origin.reseeded_at).filter(|commit| *commit > 0),
+            saving_postponed: states.is_some() && !is_complete,
             input_lost: changelog.counters().lost,
             next_input_offset: end,
             input_end,

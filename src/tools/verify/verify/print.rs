@@ -58,6 +58,13 @@ pub fn show(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         if let Some(commit) = part.reseeded_at {
             writeln!(out, "partition {}: commit {commit} reseeded the changelog", part.partition)?;
         }
+        if part.saving_postponed {
+            writeln!(
+                out,
+                "partition {}: no state is saved, because some results cannot be checked yet",
+                part.partition
+            )?;
+        }
     }
     let alarm_events: u64 = report.partitions.iter().map(|part| part.alarm_events).sum();
     if alarm_events > 0 {

@@ -57,6 +57,7 @@ impl Engine {
         if watermark_ms >= series.due_ms
             || series.has_entry != has_entries
             || (has_entries && series.has_closed_early(0, window))
+            || self.record.suspects.include(series, time_ms)
             || time_ms > self.time.plausible_until_ms()
             || start_ms <= window.since_ms.max(reading.since_ms)
             || !series.add_to_existing((Lane::windows(0), start_ms), reading, &mut self.open)
@@ -88,6 +89,16 @@ impl Engine {
             return Outcome::Duplicate;
         }
         let refusal = self.find_targets(found, settings, reading);
+        let is_suspect = |id| self.series.get(id).is_some_and(|it| self.record.suspects.include(it, reading.time_ms));
+        if let Some(id) = found.filter(|id| refusal.is_none() && is_suspect(*id))
+            && self.repeat_lateness(id, settings, reading)
+        {
+            let outcome = self.apply_in_general(found, settings, reading);
+            if !self.is_mid_record() {
+                self.follow_watermark(id, settings, reading.metric, 0);
+            }
+            return outcome;
+        }
         let lead_ins = self.find_lead_ins(found, settings, reading);
         let loss = found.and_then(|id| self.count_idle_loss(id, settings, reading));
         if let Some(outcome) = refusal.filter(|_| lead_ins == 0) {

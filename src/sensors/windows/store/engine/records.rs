@@ -135,6 +135,8 @@ impl Engine {
         self.open.records += 1;
         self.move_log_time(settings, self.time.proven_by(record.timestamp_ms), usize::MAX);
         self.time.begin_record(settings, record.timestamp_ms);
+        self.record.offset = record.offset;
+        self.record.suspects = self.suspects(record.offset);
         self.record.idle_losses = IdleLosses::default();
         self.alarms.set_spent_steps(0);
     }

@@ -3,21 +3,22 @@
 //! A note goes when the replay has produced its record. What remains can only be repeated by a timer.
 
 mod alarms;
+mod lateness;
+mod outputs;
 
 use std::sync::Arc;
 
 use hotspare_machine::batch::Records;
 use hotspare_machine::record::DeadLetter;
 use hotspare_machine::replay::{Destination, PublishedRecord, ReplayStage};
-use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
 #[cfg(test)]
 pub(crate) use self::alarms::AlarmMatch;
+pub(super) use self::lateness::Suspects;
 use super::Engine;
 use crate::changelog::RunKey;
 use crate::settings::Settings;
 use crate::store::tables::notes::Notes;
-use crate::window::OutputKey;
 
 /// How many notes of a kind one commit drops or judges beyond those that its records concern.
 const SLICE_MAX: usize = 1_000;
@@ -27,39 +28,14 @@ const SLICE_MAX: usize = 1_000;
 pub(super) struct Replay {
     /// Indexed by [`Destination`].
     stages: [Option<ReplayStage>; 3],
+    /// Whether the last batch of the replayed input is sealed.
+    is_past_input: bool,
     review: alarms::Review,
 }
 
 /// The position of a record that belongs to no sequence.
 fn single(destination: Destination, hash: u128) -> RunKey {
     RunKey { destination, sequence: hash.to_be_bytes(), first: 0 }
-}
-
-struct OutputPositions {
-    /// The place of the final output among the adjacent windows of the same series and length.
-    of_final: RunKey,
-    /// The run of the window's other outputs, whose positions are their counts.
-    of_counts: RunKey,
-    /// `None` for the final output.
-    count: Option<i64>,
-}
-
-impl OutputPositions {
-    fn of(device: &[u8], output: &[u8]) -> Option<Self> {
-        let key = OutputKey::of(output)?;
-        let (start_ms, end_ms) = key.bounds(output)?;
-        let length_ms = end_ms.checked_sub(start_ms)?.max(1);
-        let series = xxh3_128(&[&key.names()?, device].concat());
-        let sequence = |time_ms: i64, seed| {
-            let times = [length_ms, time_ms].map(i64::to_be_bytes);
-            single(Destination::Outputs, series ^ xxh3_128_with_seed(times.as_flattened(), seed))
-        };
-        Some(Self {
-            of_final: RunKey { first: start_ms.div_euclid(length_ms), ..sequence(start_ms.rem_euclid(length_ms), 0) },
-            of_counts: sequence(start_ms, 1),
-            count: if key.is_final { None } else { Some(key.count.try_into().ok()?) },
-        })
-    }
 }
 
 fn letter_position(letter: &DeadLetter) -> RunKey {
@@ -86,50 +62,21 @@ impl Engine {
         })
     }
 
-    pub(crate) fn note_published(&mut self, record: PublishedRecord<'_>) {
+    pub(crate) fn note_published(&mut self, settings: &Settings, record: PublishedRecord<'_>) {
         self.open.has_clock_changes = true;
         let value = record.value.unwrap_or_default();
         match record.destination {
-            Destination::Outputs => self.note_output(record.key.unwrap_or_default(), value),
+            Destination::Outputs => self.note_output(settings, record.key.unwrap_or_default(), value),
             Destination::Alarms => self.note_event(value),
             Destination::DeadLetters => {
-                self.notes.insert(single(record.destination, record.hash().into()), &mut self.open)
+                self.notes.insert(single(record.destination, record.hash().into()), &mut self.open);
+                self.note_late_readings(record.headers);
             }
-        }
-    }
-
-    fn note_output(&mut self, device: &[u8], output: &[u8]) {
-        let Some(found) = OutputPositions::of(device, output) else { return };
-        let noted = self.notes.runs.get(&found.of_counts).copied();
-        if let Some(count) = found.count {
-            return self.notes.runs.put(found.of_counts, Some(count.max(noted.unwrap_or(0))), &mut self.open);
-        }
-        self.notes.insert(found.of_final, &mut self.open);
-        if noted.is_some() {
-            self.notes.runs.put(found.of_counts, None, &mut self.open);
-        }
-    }
-
-    pub(crate) fn has_noted_final(&self, device: &[u8], output: &[u8]) -> bool {
-        OutputPositions::of(device, output).is_some_and(|found| self.notes.contains(found.of_final))
-    }
-
-    /// Whether this output, or a newer one of its window, is published.
-    fn take_output(&mut self, device: &[u8], output: &[u8]) -> bool {
-        let Some(found) = OutputPositions::of(device, output) else { return false };
-        if let Some(&noted) = self.notes.runs.get(&found.of_counts) {
-            if found.count.is_some_and(|count| count <= noted) {
-                return true;
-            }
-            self.notes.runs.put(found.of_counts, None, &mut self.open);
-        }
-        match found.count {
-            Some(_) => self.notes.contains(found.of_final),
-            None => self.notes.take(found.of_final, &mut self.open),
         }
     }
 
     fn take_letter(&mut self, letter: &DeadLetter) -> bool {
+        self.notes.remove(lateness::late_key(letter.offset), &mut self.open);
         let mut take = |form: &DeadLetter| self.notes.take(letter_position(form), &mut self.open);
         take(letter) || letter.shorter_forms().iter().any(take)
     }
@@ -160,7 +107,10 @@ impl Engine {
             match destination {
                 Destination::Alarms => self.deduplicate_events(settings, stage),
                 _ if stage == ReplayStage::Void => {}
-                Destination::Outputs => outputs.retain(|output| !self.take_output(output.key, output.value)),
+                Destination::Outputs => {
+                    outputs.retain(|output| !self.take_output(output.key, output.value));
+                    self.replay.is_past_input = matches!(stage, ReplayStage::Timers | ReplayStage::Done);
+                }
                 Destination::DeadLetters => {
                     let mut letters = std::mem::take(&mut self.open.dead_letters);
                     letters.retain(|letter: &Arc<DeadLetter>| !self.take_letter(letter));

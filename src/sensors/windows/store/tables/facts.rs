@@ -9,13 +9,15 @@ use hotspare_types::Offset;
 
 use super::digest::EntryWriter;
 use super::{EntryTable, EntryVisitor};
-use crate::changelog::{EntryKey, Fact, InputOutageKind, Release, TableSwitch, Timestamps, log_time_value};
+use crate::changelog::{
+    Confirmation, EntryKey, Fact, InputOutageKind, Release, TableSwitch, Timestamps, log_time_value,
+};
 use crate::store::open_batch::OpenBatch;
 
 /// How long producers may take to reconnect after an outage.
 const RECONNECT_MAX_MS: i64 = Clock::EXTRA_WAIT_MAX_MS;
 
-/// The limit for each of log-time, arrival and hold facts. At one a second, a daily `verify` still finds them all.
+/// The limit for each of log-time, arrival, hold and confirmation facts. At one a second, a daily `verify` still finds them all.
 pub(crate) const FACTS_MAX: usize = 100_000;
 
 /// The value of each [`Fact`].
@@ -27,6 +29,7 @@ pub(crate) struct Facts {
     holds: BTreeMap<(i64, Offset), i64>,
     releases: BTreeMap<Release, i64>,
     switches: BTreeMap<TableSwitch, i64>,
+    confirmations: BTreeMap<Confirmation, i64>,
     single: [Option<i64>; Fact::SINGLE.len()],
     /// The committed values of the facts that the open batch has changed.
     committed: BTreeMap<Fact, Option<i64>>,
@@ -39,7 +42,7 @@ pub(crate) struct Facts {
 struct Latest {
     arrival: Option<Timestamps>,
     held_ms: Option<i64>,
-    /// Of log-time and arrival facts.
+    /// Of log-time, arrival and confirmation facts.
     offset: Option<Offset>,
 }
 
@@ -60,6 +63,7 @@ impl Facts {
             Fact::Hold(from_ms, offset) => self.holds.get(&(from_ms, offset)),
             Fact::Release(release) => self.releases.get(&release),
             Fact::TableSwitch(switch) => self.switches.get(&switch),
+            Fact::Confirmation(confirmation) => self.confirmations.get(&confirmation),
             single => self.single[single.index()].as_ref(),
         }
         .copied()
@@ -111,6 +115,7 @@ impl Facts {
             }
             Fact::Release(release) => replace(&mut self.releases, release, value),
             Fact::TableSwitch(switch) => replace(&mut self.switches, switch, value),
+            Fact::Confirmation(confirmation) => replace(&mut self.confirmations, confirmation, value),
             single => std::mem::replace(&mut self.single[single.index()], value),
         };
         self.latest = Latest {
@@ -119,6 +124,7 @@ impl Facts {
             offset: [&self.log_times, &self.arrivals]
                 .iter()
                 .filter_map(|facts| facts.keys().next_back())
+                .chain(self.confirmations.keys().next_back().map(|last| &last.offset))
                 .max()
                 .copied(),
         };
@@ -136,7 +142,31 @@ impl Facts {
         let single = Fact::SINGLE.into_iter().zip(self.single).filter_map(|(fact, value)| Some((fact, value?)));
         let releases = self.releases.iter().map(|(release, time_ms)| (Fact::Release(*release), *time_ms));
         let switches = self.switches.iter().map(|(switch, time_ms)| (Fact::TableSwitch(*switch), *time_ms));
-        log_times.chain(arrivals).chain(outages).chain(holds).chain(single).chain(releases).chain(switches)
+        let confirmations = self.confirmations.iter().map(|(fact, time_ms)| (Fact::Confirmation(*fact), *time_ms));
+        log_times
+            .chain(arrivals)
+            .chain(outages)
+            .chain(holds)
+            .chain(single)
+            .chain(releases)
+            .chain(switches)
+            .chain(confirmations)
+    }
+
+    /// The first confirmation for this reading of a record, or for a later one.
+    fn next_confirmation(&self, offset: Offset, index: u64) -> Option<&Confirmation> {
+        let (next, _) = self.confirmations.range(Confirmation { offset, index, watermark_ms: i64::MIN }..).next()?;
+        Some(next).filter(|next| next.offset == offset)
+    }
+
+    #[inline(always)]
+    pub(crate) fn has_confirmation_at(&self, offset: Offset) -> bool {
+        !self.confirmations.is_empty() && self.next_confirmation(offset, 0).is_some()
+    }
+
+    /// The watermark that is confirmed for this reading of a record.
+    pub(crate) fn confirmation(&self, offset: Offset, index: u64) -> Option<i64> {
+        self.next_confirmation(offset, index).filter(|next| next.index == index).map(|next| next.watermark_ms)
     }
 
     pub(crate) fn releases(&self) -> &BTreeMap<Release, i64> {
@@ -230,6 +260,11 @@ impl Facts {
         {
             return Some((Fact::Hold(from_ms, offset), offset));
         }
+        if let Some((&oldest, &time_ms)) = self.confirmations.first_key_value()
+            && (time_ms <= until_ms || self.confirmations.len() > FACTS_MAX)
+        {
+            return Some((Fact::Confirmation(oldest), oldest.offset));
+        }
         let log_time = self
             .log_times
             .first_key_value()
@@ -268,6 +303,7 @@ impl EntryTable for Facts {
 
     fn bytes(&self) -> usize {
         (self.log_times.len() + self.arrivals.len()) * 2 * size_of::<(Offset, i64)>()
+            + self.confirmations.len() * 2 * size_of::<(Confirmation, i64)>()
             + self.holds.len() * 2 * size_of::<(i64, Offset, i64)>()
             + self.releases.len() * 2 * size_of::<(Release, i64)>()
             + self.switches.len() * 2 * size_of::<(TableSwitch, i64)>()

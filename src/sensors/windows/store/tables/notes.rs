@@ -40,6 +40,11 @@ impl<K: Copy + Ord, V: PartialEq> TrackedMap<K, V> {
         self.current.get(key)
     }
 
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.current.is_empty()
+    }
+
     pub(crate) fn keys_from(&self, first: K) -> impl Iterator<Item = K> {
         self.current.range(first..).map(|(key, _)| *key)
     }
@@ -99,6 +104,13 @@ impl Notes {
             Some((_, last)) if last >= position.first => {}
             Some((run, last)) if last + 1 == position.first => self.runs.put(run, Some(position.first), open),
             _ => self.runs.put(position, Some(position.first), open),
+        }
+    }
+
+    /// Deletes a note, if it exists.
+    pub(crate) fn remove(&mut self, key: RunKey, open: &mut OpenBatch) {
+        if self.runs.get(&key).is_some() {
+            self.runs.put(key, None, open);
         }
     }
 

@@ -82,7 +82,7 @@ fn a_day_of_windows_takes_few_notes_and_the_replay_and_its_timers_use_them_up() 
             let mut lost = Pair::new(&settings);
             let published = [read_a_day(&mut lost), wait_until(&mut lost, DAY + 180)].concat();
             let mut pair = restored(&settings, &published);
-            assert_eq!((published.len() > 200, notes(&pair)), (true, 3 * (runs + 2)), "{window} {output}");
+            assert_eq!((published.len() > 200, notes(&pair)), (true, 3 * (runs * 2 + 2)), "{window} {output}");
             assert_eq!([read_a_day(&mut pair), wait_until(&mut pair, DAY + 180)].concat(), []);
             assert_eq!(notes(&pair), 0);
         }

@@ -1,0 +1,207 @@
+//! A replay reads the input as a backlog, and still publishes what the lost commits would have.
+
+use hotspare_machine::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
+use hotspare_machine::state_machine::{Arrival, InputObservation, StateMachine, Timers};
+use proptest::prelude::*;
+
+use super::pair::Pair;
+use super::*;
+use crate::store::time_facts::recorded_facts;
+use crate::window::OutputKey;
+
+const DEFAULTS: &str = "[window]\ngrace = '5m'\nidle_close = '35d'\n";
+const SESSIONS: &str = "[window]\nkind = 'session'\ngap = '20m'\nidle_close = '35d'\n";
+const WEIGHTED: &str = "[window]\ngrace = '5m'\nidle_close = '35d'\n[output.time_weighted_mean]\nhold = '1h'\n";
+const TWO_WINDOWS: &str = "[[window]]\nname = 'short'\nsize = '10m'\nidle_close = '35d'\n\
+    [[window]]\nname = 'long'\nsize = '1d'\nidle_close = '35d'\n";
+const HOPPING: &str = "[window]\nkind = 'hopping'\nsize = '4h'\nadvance = '30m'\nidle_close = '35d'\n";
+
+type Published = (Destination, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(String, Option<Vec<u8>>)>);
+
+/// The device, the minute of a reading, and the minute at which it is sent.
+type Sent = (&'static str, i64, i64);
+
+/// An active and its standby on a topic with `CreateTime`.
+struct Run {
+    pair: Pair,
+    stage: Option<ReplayStage>,
+    input: Vec<Record>,
+    published: Vec<Published>,
+}
+
+impl Run {
+    fn new(settings: &str) -> Self {
+        Self { pair: Pair::new(&compiled(settings)), stage: None, input: Vec::new(), published: Vec::new() }
+    }
+
+    fn next(&self) -> Offset {
+        Offset(self.input.len().try_into().unwrap())
+    }
+
+    fn commit(&mut self) {
+        for (destination, stage) in Destination::ALL.into_iter().filter_map(|it| Some((it, self.stage?))) {
+            self.pair.active.set_replay_stage(destination, stage);
+        }
+        let batch = self.pair.active.seal(Epoch(1), self.next());
+        self.pair.replicate(&batch);
+        let outputs =
+            outputs(&batch).into_iter().map(|(key, value)| (Destination::Outputs, Some(key), Some(value), Vec::new()));
+        let letters = batch.dead_letters.iter();
+        self.published.extend(
+            outputs.chain(
+                letters.map(|it| (Destination::DeadLetters, it.key.clone(), it.value.clone(), it.headers.clone())),
+            ),
+        );
+    }
+
+    fn read(&mut self, record: Record, now: i64) {
+        let (timestamp_ms, now_ms) = (record.timestamp_ms, BASE_MS + now * MINUTE_MS);
+        let arrival = Arrival { offset: self.next(), timestamp_ms, is_append_time: false, now_ms };
+        assert!(self.pair.active.advance_time(arrival, usize::MAX));
+        self.pair.active.apply(&record.borrowed(self.input.len()));
+        self.input.push(record);
+        self.commit();
+    }
+
+    /// The timestamp of each record is the time of its reading.
+    fn receive(&mut self, sent: &[Sent]) {
+        sent.iter().for_each(|&(device, minute, now)| self.read(reading(device, minute, "1"), now));
+    }
+
+    fn wait_until(&mut self, now: i64) {
+        let (next, now_ms) = (self.next(), BASE_MS + now * MINUTE_MS);
+        let seen =
+            InputObservation { now_ms, since_ms: 0, interruption_ms: None, last_record_ms: None, grown_ms: None };
+        self.pair.active.observe_input(next, seen);
+        assert!(self.pair.active.tick(next, now_ms, usize::MAX));
+        self.commit();
+    }
+
+    /// Starts again from an empty state, and replays the input.
+    fn restore(&mut self, now: i64) {
+        self.pair = Pair::new(&Arc::clone(self.pair.active.settings()));
+        for (destination, key, value, headers) in &self.published {
+            let (key, value) = (key.as_deref(), value.as_deref());
+            self.pair.active.note_published(PublishedRecord { destination: *destination, key, value, headers });
+        }
+        self.stage = Some(ReplayStage::Input);
+        std::mem::take(&mut self.input).into_iter().for_each(|record| self.read(record, now));
+        self.stage = Some(ReplayStage::Timers);
+        self.commit();
+    }
+
+    fn counts(&self) -> Vec<u64> {
+        self.published.iter().filter_map(|it| Some(OutputKey::of(it.2.as_ref()?)?.count)).collect()
+    }
+
+    fn sorted(&self) -> Vec<String> {
+        let text = |(_, _, value, _): &Published| String::from_utf8(value.clone().unwrap()).unwrap();
+        let mut published = Vec::from_iter(self.published.iter().map(text));
+        published.sort();
+        published
+    }
+
+    /// What a run over the same input and facts publishes, as in `verify`.
+    fn recomputed(&self) -> Vec<String> {
+        let mut clean = Self { pair: Pair::new(self.pair.active.settings()), ..Self::new("") };
+        let mut facts = recorded_facts(&self.pair.active);
+        for record in &self.input {
+            while let Some((before, fact)) = facts.pop_front_if(|(before, _)| *before <= clean.next()) {
+                assert!(fact.apply(&mut clean.pair.active, before, usize::MAX));
+            }
+            clean.pair.active.apply(&record.borrowed(clean.input.len()));
+            clean.input.push(record.clone());
+            clean.commit();
+        }
+        clean.sorted()
+    }
+}
+
+/// A run that is restored at minute `now`, and one that is not. Both get two more readings of each device.
+fn with_and_without_restore(settings: &str, sent: &[Sent], now: i64) -> [Run; 2] {
+    [true, false].map(|is_restored| {
+        let mut run = Run::new(settings);
+        run.receive(sent);
+        if is_restored {
+            run.restore(now);
+        }
+        run.receive(&[now, now + 3_000].map(|minute| ["x", "y"].map(|device| (device, minute, minute))).concat());
+        run
+    })
+}
+
+#[test]
+fn a_reading_that_was_late_after_a_gap_is_late_in_the_replay() {
+    let without_letters = DEFAULTS.replace("[window]", "[output]\ndead_letter = []\n[window]");
+    for settings in [DEFAULTS, SESSIONS, TWO_WINDOWS, HOPPING, &without_letters] {
+        let sent = [("x", 0, 0), ("x", 180, 180), ("x", 1, 180)];
+        let mut restored = Run::new(settings);
+        restored.receive(&sent);
+        let before = restored.sorted();
+        restored.restore(200);
+        restored.stage = Some(ReplayStage::Done);
+        restored.commit();
+        assert_eq!(restored.sorted(), before, "{settings}");
+        assert_eq!(restored.recomputed(), before, "{settings}");
+    }
+}
+
+#[test]
+fn a_reading_that_comes_after_the_replay_is_late_for_a_window_before_a_gap() {
+    let mut run = Run::new(DEFAULTS);
+    run.receive(&[("x", 0, 0), ("x", 180, 180)]);
+    run.restore(200);
+    run.receive(&[("x", 1, 200), ("x", 201, 201)]);
+    assert_eq!((run.counts(), run.pair.active.counters().late), (vec![1], 1));
+}
+
+#[test]
+fn a_clock_that_was_ahead_makes_no_reading_late_in_the_replay() {
+    // The stray reading is the last of its window, and the next record is late in both runs.
+    let sent = [("x", 0, 0), ("x", 70, 70), ("x", 110, 110), ("x", 300, 119), ("x", 2, 120), ("x", 125, 125)];
+    let [restored, undisturbed] = with_and_without_restore(DEFAULTS, &sent, 400);
+    assert_eq!((restored.counts(), restored.pair.active.counters().late), (undisturbed.counts(), 1));
+}
+
+#[test]
+fn a_window_that_was_published_early_is_published_again_only_with_new_readings() {
+    let settings = "[window]\nsize = '1h'\nidle_close = '10m'\ngrace = '2h'\n";
+    for (late, new, wanted) in
+        [(&[][..], &[][..], &[1, 1][..]), (&[71], &[], &[1, 1]), (&[71], &[72], &[1, 1, 3]), (&[], &[2], &[1, 1, 2])]
+    {
+        let mut run = Run::new(settings);
+        run.receive(&[("x", 0, 70), ("x", 70, 70)]);
+        run.wait_until(300);
+        late.iter().for_each(|minute| run.receive(&[("x", *minute, 300)]));
+        run.restore(310);
+        new.iter().for_each(|minute| run.receive(&[("x", *minute, 311)]));
+        run.wait_until(600);
+        assert_eq!(run.counts(), wanted, "{late:?} {new:?}");
+    }
+}
+
+/// Devices with gaps. A current reading comes first, and older ones may follow in any order.
+fn loggers() -> impl Strategy<Value = Vec<Sent>> {
+    let minutes = || prop_oneof![1..20i64, 1..300i64];
+    let upload = (prop::sample::select(&["x", "y"][..]), minutes(), prop::collection::vec(minutes(), 0..4));
+    prop::collection::vec(upload, 1..20).prop_map(|uploads| {
+        let (mut now, mut sent) = (400, Vec::new());
+        for (device, wait, ages) in uploads {
+            now += wait;
+            sent.extend([0].into_iter().chain(ages).map(|age| (device, now - age, now)));
+        }
+        sent
+    })
+}
+
+proptest! {
+    #![proptest_config(hotspare_types::testing::cases(512))]
+
+    #[test]
+    fn a_restore_changes_nothing_that_is_published(sent in loggers(), settings in prop::sample::select(&[DEFAULTS, SESSIONS, WEIGHTED][..])) {
+        let now = sent.last().unwrap().2 + 10;
+        let [restored, undisturbed] = with_and_without_restore(settings, &sent, now);
+        prop_assert_eq!(restored.sorted(), undisturbed.sorted());
+        prop_assert_eq!(restored.sorted(), restored.recomputed());
+    }
+}
