@@ -21,6 +21,11 @@ impl Settings {
         self.window_timeouts_ms().min().filter(|_| self.emit != Emit::OnTime && !self.is_retired)
     }
 
+    /// Whether silence closes windows sooner than the default of `idle_close` does.
+    pub(crate) fn has_short_window_timeout(&self) -> bool {
+        self.window_timeouts_ms().any(|ms| ms < IDLE_CLOSE.as_ms().cast_signed())
+    }
+
     /// The least distance between two facts of a kind if producers set the timestamps: a sixtieth of the shortest timeout.
     pub(crate) fn time_step_ms(&self) -> i64 {
         let timeouts_ms = self.window_timeouts_ms().chain(self.dedup_keep_ms()).chain(self.alarms.shortest_wait_ms());

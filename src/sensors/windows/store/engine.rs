@@ -92,6 +92,8 @@ struct Totals {
 #[derive(Debug, Default)]
 struct CurrentRecord {
     offset: Offset,
+    /// The body of the current reading.
+    body: Option<u32>,
     suspects: Suspects,
     part: Part,
     /// The outcomes so far.

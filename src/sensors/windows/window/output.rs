@@ -139,6 +139,16 @@ impl<'a> OutputKey<'a> {
         Some(names)
     }
 
+    /// [`Self::names`] for the outputs of this metric and window definition.
+    pub(crate) fn names_of(metric: &str, window: Option<&str>) -> Vec<u8> {
+        let mut names = Vec::new();
+        for name in [metric, window.unwrap_or_default()] {
+            influx::write_tag(&mut names, name);
+            names.push(b'\n');
+        }
+        names
+    }
+
     /// Returns `None` if the bytes are not an output.
     pub fn of(output: &'a [u8]) -> Option<Self> {
         let is_final = is_final(output)?;
@@ -203,7 +213,7 @@ mod tests {
     fn a_window_has_the_same_names_in_all_formats() {
         let [json, connect, influx] = [OutputFormat::Json, OutputFormat::Connect, OutputFormat::Influx]
             .map(|format| OutputKey::of(render(format, 0, &[1.0], true).as_bytes()).unwrap().names().unwrap());
-        assert!(json.len() > 2);
+        assert_eq!(json, OutputKey::names_of("m=\n", None));
         assert_eq!([&connect, &influx], [&json; 2]);
     }
 

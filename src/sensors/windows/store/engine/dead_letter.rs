@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_machine::record::{DeadLetter, IDLE_LOSS_HEADERS, OFFSET_HEADER, REASONS_HEADER, TOPIC_HEADER};
+use hotspare_machine::record::{DeadLetter, IDLE_LOSS_HEADERS, OFFSET_HEADER, READINGS_HEADER, TOPIC_HEADER};
 use hotspare_readings::text::{write_integer, write_string};
 use hotspare_readings::{InputRecord, Outcome};
 use hotspare_types::PartitionId;
@@ -59,8 +59,8 @@ impl DeadLetterBuilder {
             ("hotspare.partition", partition.to_string()),
             (OFFSET_HEADER, record.offset.to_string()),
             ("hotspare.timestamp", record.timestamp_ms.to_string()),
-            (REASONS_HEADER, reasons.clone()),
-            ("hotspare.readings", readings.clone()),
+            ("hotspare.reasons", reasons.clone()),
+            (READINGS_HEADER, readings.clone()),
         ];
         let has_losses = !idle.is_empty() && self.reasons.contains_key(Outcome::Late.label());
         let losses = IDLE_LOSS_HEADERS.into_iter().zip([idle.readings, idle.idle_close_ms]).filter(|_| has_losses);

@@ -136,7 +136,7 @@ impl Engine {
         self.move_log_time(settings, self.time.proven_by(record.timestamp_ms), usize::MAX);
         self.time.begin_record(settings, record.timestamp_ms);
         self.record.offset = record.offset;
-        self.record.suspects = self.suspects(record.offset);
+        self.record.suspects = self.suspects(settings, record.offset);
         self.record.idle_losses = IdleLosses::default();
         self.alarms.set_spent_steps(0);
     }
@@ -170,6 +170,7 @@ impl Engine {
     #[inline(always)]
     fn apply_candidate(&mut self, settings: &Settings, candidate: &Candidate<'_>) -> Outcome {
         let growth = self.open.growth;
+        self.record.body = candidate.body;
         let outcome = match &candidate.reading {
             Ok(reading) => self.apply_reading(settings, reading),
             Err(outcome @ Outcome::Rejected(_)) => *outcome,

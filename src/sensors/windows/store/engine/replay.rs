@@ -9,7 +9,7 @@ mod outputs;
 use std::sync::Arc;
 
 use hotspare_machine::batch::Records;
-use hotspare_machine::record::DeadLetter;
+use hotspare_machine::record::{DeadLetter, IDLE_LOSS_HEADERS};
 use hotspare_machine::replay::{Destination, PublishedRecord, ReplayStage};
 
 #[cfg(test)]
@@ -38,15 +38,10 @@ fn single(destination: Destination, hash: u128) -> RunKey {
     RunKey { destination, sequence: hash.to_be_bytes(), first: 0 }
 }
 
-fn letter_position(letter: &DeadLetter) -> RunKey {
-    let destination = Destination::DeadLetters;
-    let record = PublishedRecord {
-        destination,
-        key: letter.key.as_deref(),
-        value: letter.value.as_deref(),
-        headers: &letter.headers,
-    };
-    single(destination, record.hash().into())
+/// Leaves out the headers that depend on timers.
+fn letter_position(letter: PublishedRecord<'_>) -> RunKey {
+    let headers = letter.headers.iter().filter(|(name, _)| !IDLE_LOSS_HEADERS.contains(&name.as_str()));
+    single(letter.destination, PublishedRecord { headers: &Vec::from_iter(headers.cloned()), ..letter }.hash().into())
 }
 
 impl Engine {
@@ -69,15 +64,21 @@ impl Engine {
             Destination::Outputs => self.note_output(settings, record.key.unwrap_or_default(), value),
             Destination::Alarms => self.note_event(value),
             Destination::DeadLetters => {
-                self.notes.insert(single(record.destination, record.hash().into()), &mut self.open);
+                self.notes.insert(letter_position(record), &mut self.open);
                 self.note_late_readings(record.headers);
             }
         }
     }
 
     fn take_letter(&mut self, letter: &DeadLetter) -> bool {
-        self.notes.remove(lateness::late_key(letter.offset), &mut self.open);
-        let mut take = |form: &DeadLetter| self.notes.take(letter_position(form), &mut self.open);
+        for key in Vec::from_iter(self.late_notes(letter.offset)) {
+            self.notes.remove(key, &mut self.open);
+        }
+        let mut take = |form: &DeadLetter| {
+            let (key, value) = (form.key.as_deref(), form.value.as_deref());
+            let record = PublishedRecord { destination: Destination::DeadLetters, key, value, headers: &form.headers };
+            self.notes.take(letter_position(record), &mut self.open)
+        };
         take(letter) || letter.shorter_forms().iter().any(take)
     }
 

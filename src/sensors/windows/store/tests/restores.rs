@@ -9,12 +9,12 @@ use super::*;
 use crate::store::time_facts::recorded_facts;
 use crate::window::OutputKey;
 
-const DEFAULTS: &str = "[window]\ngrace = '5m'\nidle_close = '35d'\n";
-const SESSIONS: &str = "[window]\nkind = 'session'\ngap = '20m'\nidle_close = '35d'\n";
-const WEIGHTED: &str = "[window]\ngrace = '5m'\nidle_close = '35d'\n[output.time_weighted_mean]\nhold = '1h'\n";
-const TWO_WINDOWS: &str = "[[window]]\nname = 'short'\nsize = '10m'\nidle_close = '35d'\n\
-    [[window]]\nname = 'long'\nsize = '1d'\nidle_close = '35d'\n";
-const HOPPING: &str = "[window]\nkind = 'hopping'\nsize = '4h'\nadvance = '30m'\nidle_close = '35d'\n";
+const DEFAULTS: &str = "";
+const SESSIONS: &str = "[window]\nkind = 'session'\ngap = '20m'\n";
+const WEIGHTED: &str = "[output.time_weighted_mean]\nhold = '1h'\n";
+const TWO_WINDOWS: &str = "[[window]]\nname = 'short'\nsize = '10m'\n[[window]]\nname = 'long'\nsize = '1d'\n";
+const HOPPING: &str = "[window]\nkind = 'hopping'\nsize = '4h'\nadvance = '30m'\n";
+const NO_LETTERS: &str = "[output]\ndead_letter = []\n";
 
 type Published = (Destination, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(String, Option<Vec<u8>>)>);
 
@@ -31,7 +31,10 @@ struct Run {
 
 impl Run {
     fn new(settings: &str) -> Self {
-        Self { pair: Pair::new(&compiled(settings)), stage: None, input: Vec::new(), published: Vec::new() }
+        let text =
+            format!("[input]\ntopic = 'iot'\nrecords = ''\n[[input.value]]\nname = 'a'\npointer = '/a'\n{settings}");
+        let settings = Arc::new(Settings::from_toml(&text).unwrap());
+        Self { pair: Pair::new(&settings), stage: None, input: Vec::new(), published: Vec::new() }
     }
 
     fn next(&self) -> Offset {
@@ -54,7 +57,14 @@ impl Run {
         );
     }
 
-    fn read(&mut self, record: Record, now: i64) {
+    /// The timestamp of the record is the time of its first reading.
+    fn read(&mut self, readings: &[(&str, i64)], now: i64) {
+        let bodies = Vec::from_iter(readings.iter().filter_map(|&(device, minute)| reading(device, minute, "1").value));
+        let timestamp_ms = BASE_MS + readings[0].1 * MINUTE_MS;
+        self.apply(Record { timestamp_ms, value: Some(format!("[{}]", bodies.join(","))) }, now);
+    }
+
+    fn apply(&mut self, record: Record, now: i64) {
         let (timestamp_ms, now_ms) = (record.timestamp_ms, BASE_MS + now * MINUTE_MS);
         let arrival = Arrival { offset: self.next(), timestamp_ms, is_append_time: false, now_ms };
         assert!(self.pair.active.advance_time(arrival, usize::MAX));
@@ -63,9 +73,8 @@ impl Run {
         self.commit();
     }
 
-    /// The timestamp of each record is the time of its reading.
     fn receive(&mut self, sent: &[Sent]) {
-        sent.iter().for_each(|&(device, minute, now)| self.read(reading(device, minute, "1"), now));
+        sent.iter().for_each(|&(device, minute, now)| self.read(&[(device, minute)], now));
     }
 
     fn wait_until(&mut self, now: i64) {
@@ -85,7 +94,7 @@ impl Run {
             self.pair.active.note_published(PublishedRecord { destination: *destination, key, value, headers });
         }
         self.stage = Some(ReplayStage::Input);
-        std::mem::take(&mut self.input).into_iter().for_each(|record| self.read(record, now));
+        std::mem::take(&mut self.input).into_iter().for_each(|record| self.apply(record, now));
         self.stage = Some(ReplayStage::Timers);
         self.commit();
     }
@@ -132,8 +141,7 @@ fn with_and_without_restore(settings: &str, sent: &[Sent], now: i64) -> [Run; 2]
 
 #[test]
 fn a_reading_that_was_late_after_a_gap_is_late_in_the_replay() {
-    let without_letters = DEFAULTS.replace("[window]", "[output]\ndead_letter = []\n[window]");
-    for settings in [DEFAULTS, SESSIONS, TWO_WINDOWS, HOPPING, &without_letters] {
+    for settings in [DEFAULTS, SESSIONS, TWO_WINDOWS, HOPPING, NO_LETTERS] {
         let sent = [("x", 0, 0), ("x", 180, 180), ("x", 1, 180)];
         let mut restored = Run::new(settings);
         restored.receive(&sent);
@@ -177,6 +185,34 @@ fn a_window_that_was_published_early_is_published_again_only_with_new_readings()
         new.iter().for_each(|minute| run.receive(&[("x", *minute, 311)]));
         run.wait_until(600);
         assert_eq!(run.counts(), wanted, "{late:?} {new:?}");
+    }
+}
+
+#[test]
+fn the_late_reading_of_one_device_makes_no_other_late() {
+    let mut run = Run::new(DEFAULTS);
+    run.receive(&[("y", 0, 0), ("y", 600, 600), ("y", 601, 601), ("x", 601, 601), ("x", 700, 602)]);
+    run.read(&[("x", 603), ("y", 1)], 603);
+    run.restore(800);
+    run.receive(&[("x", 604, 800), ("x", 801, 801)]);
+    assert_eq!((run.counts(), run.pair.active.counters().late), (vec![1, 3, 1], 1));
+}
+
+#[test]
+fn readings_that_silence_made_late_publish_nothing_twice() {
+    let short = "size = '10m'\nidle_close = '1m'\nidle_close_early = true\n";
+    let beside_a_day = format!("[[window]]\nname = 'day'\nsize = '1d'\n[[window]]\nname = 'short'\n{short}");
+    for settings in [beside_a_day, format!("[window]\n{short}"), format!("{NO_LETTERS}[window]\n{short}")] {
+        for later in [&[("x", 11, 20)][..], &[("x", 11, 20), ("x", 600, 20), ("x", 12, 20)]] {
+            let mut run = Run::new(&settings);
+            run.receive(&[("x", 10, 10)]);
+            run.wait_until(15);
+            run.receive(later);
+            let before = run.sorted();
+            run.restore(30);
+            run.wait_until(40);
+            assert!(!run.counts().is_empty() && run.sorted() == before, "{settings} {:?}", run.sorted());
+        }
     }
 }
 

@@ -3,12 +3,13 @@
 //! A replay is a backlog, so a gap that the first run trusted is a leap now, and the watermark stays behind. A dead letter or a
 //! final output shows how far it had come. Other runs over the input have no notes, so the active records that as a fact.
 
-use hotspare_machine::record::{OFFSET_HEADER, REASONS_HEADER};
+use hotspare_machine::record::{OFFSET_HEADER, READINGS_HEADER};
 use hotspare_machine::replay::Destination;
 use hotspare_readings::{Outcome, Reading};
 use hotspare_types::Offset;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::outputs::Output;
+use super::outputs::WindowNotes;
 use crate::aggregates::Bounds;
 use crate::changelog::{Confirmation, Fact, RunKey};
 use crate::settings::Settings;
@@ -17,7 +18,7 @@ use crate::store::ids::SeriesId;
 use crate::store::series::Series;
 use crate::store::series::definition::Definition;
 use crate::store::series::lateness::Placement;
-use crate::window::{Content, OutputFormat};
+use crate::window::OutputKey;
 
 /// Which readings of a record lost commits may have found late.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,30 +68,51 @@ fn targets<'a>(series: &Series, settings: &'a Settings, reading: &Reading<'_>) -
     targets
 }
 
-/// The note whose value is the number of late readings in the record at this offset.
-pub(super) fn late_key(offset: Offset) -> RunKey {
-    // The hash of a dead letter has only 64 bits.
-    RunKey { destination: Destination::DeadLetters, sequence: [u8::MAX; _], first: offset.0 }
+/// The lowest note of a late reading in the record at this offset.
+fn first_late_key(offset: Offset) -> RunKey {
+    // The hash of a dead letter leaves the upper half empty.
+    let sequence = (u128::MAX << 64 | u128::from(offset.0.cast_unsigned())).to_be_bytes();
+    RunKey { destination: Destination::DeadLetters, sequence, first: i64::MIN }
+}
+
+fn late_key(offset: Offset, body: Option<u32>, metric: &str) -> RunKey {
+    let hash = xxh3_64_with_seed(metric.as_bytes(), body.map_or(u64::MAX, u64::from));
+    RunKey { first: hash.cast_signed(), ..first_late_key(offset) }
 }
 
 impl Engine {
+    /// Notes the late readings that a dead letter lists.
     pub(super) fn note_late_readings(&mut self, headers: &[(String, Option<Vec<u8>>)]) -> Option<()> {
         let header = |wanted| str::from_utf8(headers.iter().rfind(|(name, _)| name == wanted)?.1.as_ref()?).ok();
-        let mut reasons = header(REASONS_HEADER)?.split(',').filter_map(|reason| reason.split_once('='));
-        let (_, count) = reasons.find(|(reason, _)| *reason == Outcome::Late.label())?;
-        let key = late_key(Offset(header(OFFSET_HEADER)?.parse().ok()?));
-        self.notes.runs.put(key, Some(count.parse().ok()?), &mut self.open);
+        let offset = Offset(header(OFFSET_HEADER)?.parse().ok()?);
+        let listed: Vec<(Option<u32>, Option<String>, String)> = serde_json::from_str(header(READINGS_HEADER)?).ok()?;
+        for (body, metric, _) in listed.into_iter().filter(|(.., reason)| reason == Outcome::Late.label()) {
+            let key = late_key(offset, body, &metric?);
+            self.notes.runs.put(key, Some(key.first), &mut self.open);
+        }
         Some(())
     }
 
+    pub(super) fn late_notes(&self, offset: Offset) -> impl Iterator<Item = RunKey> {
+        let first = first_late_key(offset);
+        self.notes.runs.keys_from(first).take_while(move |key| key.sequence == first.sequence)
+    }
+
+    /// Whether timers of the lost commits may have closed a window to which the replay still adds readings.
+    fn may_miss_timers(&self, settings: &Settings) -> bool {
+        !self.replay.is_past_input && settings.has_short_window_timeout() && self.notes.has_any(Destination::Outputs)
+    }
+
     #[inline(always)]
-    pub(in crate::store::engine) fn suspects(&self, offset: Offset) -> Suspects {
+    pub(in crate::store::engine) fn suspects(&self, settings: &Settings, offset: Offset) -> Suspects {
         if self.time.facts().has_confirmation_at(offset) {
             Suspects::All
         } else if self.notes.runs.is_empty() {
             Suspects::None
+        } else if self.may_miss_timers(settings) || self.late_notes(offset).next().is_some() {
+            Suspects::All
         } else {
-            self.notes.runs.get(&late_key(offset)).map_or(Suspects::OutOfOrder, |_| Suspects::All)
+            Suspects::OutOfOrder
         }
     }
 
@@ -128,22 +150,18 @@ impl Engine {
     /// The least watermark that explains why the lost commits have not counted this reading, if the series has come so far.
     fn lost_watermark_ms(&mut self, id: SeriesId, settings: &Settings, reading: &Reading<'_>) -> Option<i64> {
         let series = self.series.get(id)?;
-        let late = self.record.outcomes.iter().filter(|outcome| **outcome == Outcome::Late);
-        let has_letter = self
-            .notes
-            .runs
-            .get(&late_key(self.record.offset))
-            .is_some_and(|noted| usize::try_from(*noted).is_ok_and(|noted| late.count() < noted));
+        let has_letter = self.notes.runs.get(&late_key(self.record.offset, self.record.body, reading.metric)).is_some();
+        let is_accounted_for = has_letter || self.may_miss_timers(settings);
         let newest_ms = if settings.has_current_rules() { series.newest_ms(settings) } else { i64::MIN };
-        if !has_letter && newest_ms <= series.metadata.watermark_ms {
+        if !is_accounted_for && newest_ms <= series.metadata.watermark_ms {
             return None;
         }
         let (passed, others): (Vec<_>, _) =
             targets(series, settings, reading).into_iter().partition(|target| target.refusal_ms <= newest_ms);
         let refused = passed.iter().filter(|target| has_letter || self.full_count(series, target).is_some());
         let watermark_ms = refused.map(|target| target.refusal_ms).max();
-        if has_letter && watermark_ms.is_none() {
-            // Silence had closed these windows. The reading is in a dead letter, so it is no reason to publish them again.
+        if is_accounted_for && watermark_ms.is_none() {
+            // Silence had closed these windows. The reading was late, so it is no reason to publish them again.
             for (key, count) in Vec::from_iter(others.iter().filter_map(|target| self.full_count(series, target))) {
                 self.notes.runs.put(key, Some(count + 1), &mut self.open);
             }
@@ -152,13 +170,11 @@ impl Engine {
     }
 
     /// The note of a window's count and its value, if the window has all readings of a final output of the lost commits.
-    fn full_count(&self, series: &Series, target: &Target<'_>) -> Option<(RunKey, i64)> {
-        let accumulator = series.window(target.definition, target.window.start_ms)?;
-        let view = series.view(target.definition, self.partition, target.window, Content::Readings(&accumulator));
-        let mut text = Vec::new();
-        OutputFormat::Json.write(&mut text, &view);
-        let output = Output::of(series.device().as_bytes(), &text)?;
-        let noted = *self.notes.runs.get(&output.count_key())?;
-        (output.count >= noted && self.notes.contains(output.final_key())).then_some((output.count_key(), noted))
+    fn full_count(&self, series: &Series, &Target { definition, window, .. }: &Target<'_>) -> Option<(RunKey, i64)> {
+        let names = OutputKey::names_of(series.key().metric, definition.window.name.as_deref());
+        let keys = WindowNotes::new(series.device().as_bytes(), &names, window)?;
+        let noted = *self.notes.runs.get(&keys.count()).filter(|_| self.notes.contains(keys.final_output()))?;
+        let count = series.window(definition, window.start_ms)?.basic.count;
+        (count.cast_signed() >= noted).then_some((keys.count(), noted))
     }
 }
