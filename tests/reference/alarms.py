@@ -38,7 +38,8 @@ class Subject:
     labels: Labels
     followed: Seen | None = None
     unfollowed: Unfollowed = field(default_factory=Unfollowed)
-    raised: int = 0  # how many alarms it has raised
+    raised: int = 0  # how many alarms it has raised, except on windows
+    raised_on_windows: int = 0
     open: dict[str, Open] = field(default_factory=dict)  # by the name of the rule
     durations: dict[str, int] = field(default_factory=dict)  # the start of each running `for`, or `clear_for` if the alarm is open
     clearing_changes: dict[str, int] = field(default_factory=dict)  # the first change of the table within each running `clear_for`
@@ -402,7 +403,7 @@ class Alarms:
         longest_ms = max(max(rule.silent_ms, rule.for_ms, rule.clear_for_ms, *rule.ages.values()) for rule in self.config.alarms)
         kept_ms = self.config.windows[0].retention_ms or 0
         is_waiting = any(it.kind() == "readings" and it.name in subject.durations for it in self.config.alarms)
-        if not kept_ms or subject.raised or subject.excluded or subject.admitted or is_waiting or subject.latest:
+        if not kept_ms or subject.raised or subject.raised_on_windows or subject.excluded or subject.admitted or is_waiting or subject.latest:
             kept_ms += (self.config.input.alarm_retention_ms or 30 * 86_400_000) + longest_ms
         return kept_ms
 
@@ -559,10 +560,13 @@ class Alarms:
         labels: Labels,
         written_ms: int | None = None,
     ) -> None:
-        counter = subject.latest if rule.latest and subject.latest else subject
-        counter.raised += 1
+        if rule.definition is not None:
+            count = subject.raised_on_windows = subject.raised_on_windows + 1
+        else:
+            counter = subject.latest if rule.latest and subject.latest else subject
+            count = counter.raised = counter.raised + 1
         subject.durations.pop(rule.name, None)
-        number = counter.raised if written_ms is None else max(written_ms, 0)
+        number = count if written_ms is None else max(written_ms, 0)
         identity = json_text.write([rule.name, subject.device.decode(), subject.metric, self.partition, time_ms, number])
         subject.open[rule.name] = Open(sha256(identity.encode()).hexdigest()[:32], since_ms, time_ms, self._all_labels(rule.name, labels))
         self._publish(subject, rule.name, "raised", "silence" if rule.silent_ms else "condition", time_ms, value, labels)

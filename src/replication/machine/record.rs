@@ -28,6 +28,7 @@ impl<'a> InputRecord<'a> {
 /// The first of the headers that a dead letter adds to the original headers.
 pub const TOPIC_HEADER: &str = "hotspare.topic";
 pub const OFFSET_HEADER: &str = "hotspare.offset";
+pub const REASONS_HEADER: &str = "hotspare.reasons";
 pub const READINGS_HEADER: &str = "hotspare.readings";
 /// The number of late readings that a longer `idle_close` would have kept, and that `idle_close` in milliseconds.
 pub const IDLE_LOSS_HEADERS: [&str; 2] = ["hotspare.idle_closed", "hotspare.idle_close_ms"];

@@ -185,6 +185,8 @@ pub struct Alarms {
     pub(crate) is_retention_written: bool,
     /// Whether a subject with an open alarm is never forgotten.
     pub(crate) keeps_open_alarms: bool,
+    /// Whether the ids of alarms on windows have a count of their own.
+    pub(crate) counts_windows_apart: bool,
     longest_wait_ms: i64,
     pub(crate) has_max_age: bool,
     /// The number of rules with `only`.
@@ -246,6 +248,7 @@ impl Alarms {
             extra_retention_ms: EXTRA_RETENTION_MS,
             is_retention_written: false,
             keeps_open_alarms: false,
+            counts_windows_apart: false,
             outage_min_ms,
             dialect,
             schema: None,

@@ -47,6 +47,8 @@ pub(crate) struct Subject {
     pub(crate) selection: Selection,
     /// The number of alarms that were raised.
     pub(crate) raises: u64,
+    /// Those on windows are counted apart, because a replay can close a window after another reading.
+    pub(crate) window_raises: u64,
     /// The open alarms and running durations, in order of name.
     pub(crate) alarms: Vec<Alarm>,
 }
@@ -360,7 +362,7 @@ impl Subject {
             Some((wait_end(Some(rule), start_ms, wait_ms)?, Deadline::Rule(index)))
         });
         // Cleared alarms count too, so that no window can bring this deadline forward.
-        let has_alarms = self.raises > 0 || self.alarms.iter().any(Alarm::is_waiting);
+        let has_alarms = self.raises > 0 || self.window_raises > 0 || self.alarms.iter().any(Alarm::is_waiting);
         let kept_ms = alarms.kept_ms(has_alarms || self.exclusions.is_some() || self.latest.is_some());
         // A subject that is kept for its open alarm still gives way to new ones at a limit.
         let (forget_ms, death_ms) =

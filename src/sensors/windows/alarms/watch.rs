@@ -302,6 +302,9 @@ impl<O: Observer> Watch<'_, O> {
         let subject = &mut *self.subject;
         let raises = match &mut subject.latest {
             Some(latest) if rule.kind == Kind::Latest => &mut latest.raises,
+            _ if matches!(rule.kind, Kind::Windows(_)) && self.alarms.counts_windows_apart => {
+                &mut subject.window_raises
+            }
             _ => &mut subject.raises,
         };
         *raises += u64::from(cause.is_some());

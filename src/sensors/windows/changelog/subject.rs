@@ -33,6 +33,7 @@ const PACE: u8 = 12;
 const RAISED_LATEST: u8 = 13;
 /// From format level 10 on.
 const EXPIRED: u8 = 14;
+const WINDOW_RAISES: u8 = 15;
 
 /// Writes the kind, the device and, for a series, the metric.
 pub(super) fn write_key(out: &mut Vec<u8>, SubjectKey { device, metric }: SubjectKey<'_>) {
@@ -231,6 +232,7 @@ pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
     }
     write_tagged(out, LATEST, subject.latest.as_deref(), |out, latest| write_latest(out, latest, subject.active_ms));
     write_tagged(out, EXPIRED, subject.expired.as_deref(), write_expired);
+    write_tagged(out, WINDOW_RAISES, Some(subject.window_raises).filter(|count| *count > 0), write_varint);
     write_option(out, subject.followed, |out, followed| write_reading(out, followed, subject.active_ms));
     write_bytes(out, &subject.labels);
     write_varint(out, subject.raises);
@@ -274,6 +276,8 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
     let (row_hash, exclusions) = read_tagged(reader, ROW, read_row)?.unwrap_or_default();
     let latest = read_tagged(reader, LATEST, |reader| read_latest(reader, active_ms))?;
     let expired = read_tagged(reader, EXPIRED, read_expired)?;
+    let window_raises =
+        read_tagged(reader, WINDOW_RAISES, |reader| reader.varint().filter(|count| (1..=COUNTER_MAX).contains(count)))?;
     let followed = read_option(reader, |reader| read_reading(reader, active_ms))?;
     let (labels, raises) = (reader.bytes()?.into(), reader.varint().filter(|raises| *raises <= COUNTER_MAX)?);
     let mut alarms = Vec::new();
@@ -312,6 +316,7 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
         labels,
         selection: Selection::default(),
         raises,
+        window_raises: window_raises.unwrap_or(0),
         alarms,
     })
 }
@@ -350,6 +355,7 @@ mod tests {
             labels: b"n".as_slice().into(),
             selection: Selection::default(),
             raises: 1,
+            window_raises: 0,
             alarms: vec![Alarm { rule: "a".into(), kind: Kind::Windows(1), since_ms: 2, raised, pace: None }],
         }
     }
@@ -411,6 +417,14 @@ mod tests {
         let raised = subject.alarms[0].raised.as_mut().unwrap();
         (raised.cells, raised.clearing_ms, raised.clearing_change_ms) = (Some("{}".into()), Some(7), Some(8));
         let bytes = [&encoded(&sample())[..23], &[4, 14, 9, 2, b'{', b'}', 10, 16, 0]].concat();
+        assert_eq!(encoded(&subject), bytes);
+        assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(subject));
+    }
+
+    #[test]
+    fn the_bytes_of_the_count_of_alarms_on_windows_stay() {
+        let subject = Subject { window_raises: 3, ..sample() };
+        let bytes = [&[1, 20, 15, 3], &encoded(&sample())[2..]].concat();
         assert_eq!(encoded(&subject), bytes);
         assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(subject));
     }

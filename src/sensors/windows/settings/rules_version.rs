@@ -209,6 +209,7 @@ impl Settings {
         self.hash = self.source.as_ref().map_or(self.settings_hash, own);
         let is_current = rules.version == RULES_VERSION;
         self.alarms.keeps_open_alarms = is_current && self.retention_ms.is_none() && !self.alarms.is_retention_written;
+        self.alarms.counts_windows_apart = is_current;
         self.alarms.choose_awaited_metrics(!is_current);
         if is_current && self.alarms.is_retention_written {
             // The hash of the values omits a written default.

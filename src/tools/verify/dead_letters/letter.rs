@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hotspare_kafka::Record;
-use hotspare_machine::record::{IDLE_LOSS_HEADERS, OFFSET_HEADER, READINGS_HEADER, TOPIC_HEADER};
+use hotspare_machine::record::{IDLE_LOSS_HEADERS, OFFSET_HEADER, READINGS_HEADER, REASONS_HEADER, TOPIC_HEADER};
 use hotspare_readings::{InputRecord, InspectedValue};
 use hotspare_types::sensors::rejection::IdleLosses;
 use hotspare_types::{Offset, PartitionId, WallTime};
@@ -55,7 +55,7 @@ impl Letter {
         let letter = InputRecord { offset, timestamp_ms, key, value, headers: record.headers() };
         let header = |name| std::str::from_utf8(letter.header(name)?).ok();
         let mut unlisted = BTreeMap::<&str, u64>::new();
-        for pair in header("hotspare.reasons")?.split(',') {
+        for pair in header(REASONS_HEADER)?.split(',') {
             let (reason, count) = pair.split_once('=')?;
             unlisted.insert(reason, count.parse().ok()?);
         }

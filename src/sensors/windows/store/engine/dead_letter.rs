@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_machine::record::{DeadLetter, IDLE_LOSS_HEADERS, OFFSET_HEADER, READINGS_HEADER, TOPIC_HEADER};
+use hotspare_machine::record::{
+    DeadLetter, IDLE_LOSS_HEADERS, OFFSET_HEADER, READINGS_HEADER, REASONS_HEADER, TOPIC_HEADER,
+};
 use hotspare_readings::text::{write_integer, write_string};
 use hotspare_readings::{InputRecord, Outcome};
 use hotspare_types::PartitionId;
@@ -59,7 +61,7 @@ impl DeadLetterBuilder {
             ("hotspare.partition", partition.to_string()),
             (OFFSET_HEADER, record.offset.to_string()),
             ("hotspare.timestamp", record.timestamp_ms.to_string()),
-            ("hotspare.reasons", reasons.clone()),
+            (REASONS_HEADER, reasons.clone()),
             (READINGS_HEADER, readings.clone()),
         ];
         let has_losses = !idle.is_empty() && self.reasons.contains_key(Outcome::Late.label());

@@ -9,7 +9,7 @@ mod outputs;
 use std::sync::Arc;
 
 use hotspare_machine::batch::Records;
-use hotspare_machine::record::{DeadLetter, IDLE_LOSS_HEADERS};
+use hotspare_machine::record::{DeadLetter, IDLE_LOSS_HEADERS, REASONS_HEADER};
 use hotspare_machine::replay::{Destination, PublishedRecord, ReplayStage};
 
 #[cfg(test)]
@@ -38,9 +38,10 @@ fn single(destination: Destination, hash: u128) -> RunKey {
     RunKey { destination, sequence: hash.to_be_bytes(), first: 0 }
 }
 
-/// Leaves out the headers that depend on timers.
+/// Leaves out the headers that depend on timers, or on more readings than a letter lists.
 fn letter_position(letter: PublishedRecord<'_>) -> RunKey {
-    let headers = letter.headers.iter().filter(|(name, _)| !IDLE_LOSS_HEADERS.contains(&name.as_str()));
+    let headers =
+        letter.headers.iter().filter(|(name, _)| name != REASONS_HEADER && !IDLE_LOSS_HEADERS.contains(&name.as_str()));
     single(letter.destination, PublishedRecord { headers: &Vec::from_iter(headers.cloned()), ..letter }.hash().into())
 }
 

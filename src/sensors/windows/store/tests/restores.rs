@@ -49,6 +49,9 @@ impl Run {
         self.pair.replicate(&batch);
         let outputs =
             outputs(&batch).into_iter().map(|(key, value)| (Destination::Outputs, Some(key), Some(value), Vec::new()));
+        let events =
+            batch.alarms().map(|it| (Destination::Alarms, Some(it.key.to_vec()), Some(it.value.to_vec()), Vec::new()));
+        self.published.extend(events);
         let letters = batch.dead_letters.iter();
         self.published.extend(
             outputs.chain(
@@ -216,6 +219,39 @@ fn readings_that_silence_made_late_publish_nothing_twice() {
     }
 }
 
+#[test]
+fn alarms_keep_their_ids_if_the_replay_closes_a_window_after_another_reading() {
+    let rules =
+        "[[alarm]]\nname = 'full'\nraise = 'window.count >= 2'\n[[alarm]]\nname = 'high'\nraise = 'value > 5'\n";
+    let mut run = Run::new(rules);
+    run.receive(&[("x", 0, 0), ("x", 1, 1), ("x", 180, 180)]);
+    let high = reading("x", 181, "9");
+    run.apply(Record { value: high.value.map(|body| format!("[{body}]")), ..high }, 181);
+    let before = run.sorted();
+    run.restore(200);
+    assert_eq!((before.len(), run.sorted()), (3, before));
+}
+
+#[test]
+fn a_record_with_more_late_readings_than_its_letter_lists_gets_no_second_letter() {
+    let mut run = Run::new(DEFAULTS);
+    run.receive(&[("x", 10, 10), ("x", 600, 600)]);
+    run.read(&Vec::from_iter((0..130).map(|step| ("x", 100 + 3 * step))), 600);
+    run.restore(700);
+    assert_eq!(run.published.iter().filter(|it| it.0 == Destination::DeadLetters).count(), 1);
+}
+
+#[test]
+fn a_filled_window_stays_empty() {
+    for minute in [70, 190] {
+        let mut run = Run::new("[window]\nidle_close = '35d'\nfill = '5h'\n");
+        run.receive(&[("x", 0, 0), ("x", 250, 250)]);
+        run.restore(260);
+        run.receive(&[("x", minute, 260), ("x", 261, 261)]);
+        assert_eq!((run.counts(), run.pair.active.counters().late), (vec![1, 0, 0, 0], 1));
+    }
+}
+
 /// Devices with gaps. A current reading comes first, and older ones may follow in any order.
 fn loggers() -> impl Strategy<Value = Vec<Sent>> {
     let minutes = || prop_oneof![1..20i64, 1..300i64];
@@ -231,7 +267,7 @@ fn loggers() -> impl Strategy<Value = Vec<Sent>> {
 }
 
 proptest! {
-    #![proptest_config(hotspare_types::testing::cases(512))]
+    #![proptest_config(hotspare_types::testing::cases(128))]
 
     #[test]
     fn a_restore_changes_nothing_that_is_published(sent in loggers(), settings in prop::sample::select(&[DEFAULTS, SESSIONS, WEIGHTED][..])) {

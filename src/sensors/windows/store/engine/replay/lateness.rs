@@ -169,12 +169,14 @@ impl Engine {
         watermark_ms
     }
 
-    /// The note of a window's count and its value, if the window has all readings of a final output of the lost commits.
+    /// The note of a window's count, and that count, if the window has all readings of a final output of the lost commits.
     fn full_count(&self, series: &Series, &Target { definition, window, .. }: &Target<'_>) -> Option<(RunKey, i64)> {
         let names = OutputKey::names_of(series.key().metric, definition.window.name.as_deref());
         let keys = WindowNotes::new(series.device().as_bytes(), &names, window)?;
-        let noted = *self.notes.runs.get(&keys.count()).filter(|_| self.notes.contains(keys.final_output()))?;
-        let count = series.window(definition, window.start_ms)?.basic.count;
-        (count.cast_signed() >= noted).then_some((keys.count(), noted))
+        // After the replay, an older window of a run lacks nothing either.
+        let noted = self.notes.runs.get(&keys.count()).copied().or(self.replay.is_past_input.then_some(0));
+        let noted = noted.filter(|_| self.notes.contains(keys.final_output()))?;
+        let count = series.window(definition, window.start_ms).map_or(0, |it| it.basic.count.cast_signed());
+        (count >= noted).then_some((keys.count(), count))
     }
 }
