@@ -403,7 +403,8 @@ class Alarms:
         longest_ms = max(max(rule.silent_ms, rule.for_ms, rule.clear_for_ms, *rule.ages.values()) for rule in self.config.alarms)
         kept_ms = self.config.windows[0].retention_ms or 0
         is_waiting = any(it.kind() == "readings" and it.name in subject.durations for it in self.config.alarms)
-        if not kept_ms or subject.raised or subject.raised_on_windows or subject.excluded or subject.admitted or is_waiting or subject.latest:
+        has_raised = subject.raised or subject.raised_on_windows
+        if not kept_ms or has_raised or subject.excluded or subject.admitted or is_waiting or subject.latest:
             kept_ms += (self.config.input.alarm_retention_ms or 30 * 86_400_000) + longest_ms
         return kept_ms
 

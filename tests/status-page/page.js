@@ -69,11 +69,15 @@ const scenarios = [
         await page.setViewportSize({ width, height: 740 });
         assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), width, "nothing is cut off");
       }
-      await page.getByRole("link", { name: "60 low" }).waitFor();
-      for (const part of ["#counts", "#nodes"]) {
-        const box = await page.locator(part).boundingBox();
-        assert.ok(box && box.y + box.height < 740, `${part} is on the first screen`);
-      }
+      // On a busy machine, a warning about old data comes and goes, and moves what is below it.
+      const bottoms = await page.waitForFunction(() => {
+        const counts = document.querySelector("#counts");
+        if (!counts?.textContent?.includes("60 low") || counts.querySelector(".problem")) return null;
+        if (!document.querySelector("#banner h1")?.textContent?.includes("Healthy")) return null;
+        return [counts, document.querySelector("#nodes")].map((part) => part?.getBoundingClientRect().bottom ?? NaN);
+      });
+      for (const bottom of /** @type {number[]} */ (await bottoms.jsonValue()))
+        assert.ok(bottom < 740, `the alarms and the nodes are on the first screen, not at ${bottom}`);
       await accessible(page, "on a phone");
       await close(page);
     },
