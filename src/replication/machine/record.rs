@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use hotspare_types::Offset;
+use serde::Deserialize;
 
 /// One record of the input topic, borrowed from the Kafka client.
 #[derive(Clone, Debug)]
@@ -32,6 +33,23 @@ pub const REASONS_HEADER: &str = "hotspare.reasons";
 pub const READINGS_HEADER: &str = "hotspare.readings";
 /// The number of late readings that a longer `idle_close` would have kept, and that `idle_close` in milliseconds.
 pub const IDLE_LOSS_HEADERS: [&str; 2] = ["hotspare.idle_closed", "hotspare.idle_close_ms"];
+
+/// An entry of [`READINGS_HEADER`].
+#[derive(Debug, Deserialize)]
+pub struct ListedReading {
+    /// The index of its body, if the record has several.
+    pub body: Option<u32>,
+    pub metric: Option<String>,
+    pub reason: String,
+}
+
+impl ListedReading {
+    /// Returns `None` if hotspare did not write the header.
+    #[must_use]
+    pub fn parse_all(header: &str) -> Option<Vec<Self>> {
+        serde_json::from_str(header).ok()
+    }
+}
 
 /// A record for the dead-letter topic.
 #[derive(Clone, Debug, PartialEq, Eq)]

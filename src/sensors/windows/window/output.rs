@@ -124,19 +124,12 @@ impl<'a> OutputKey<'a> {
     /// The names of the metric and of the window definition, in the same notation for all formats.
     pub(crate) fn names(&self) -> Option<Vec<u8>> {
         let [head, _] = self.window;
-        let mut names = Vec::new();
-        for (member, tag) in [(",\"metric\":", ",metric="), (",\"window\":", ",window=")] {
-            if OutputFormat::of(head.as_bytes()) == OutputFormat::Influx {
-                names.extend_from_slice(influx::tag_after(head, tag).unwrap_or_default().as_bytes());
-            } else if let Some((_, rest)) = head.split_once(member) {
-                influx::write_tag(
-                    &mut names,
-                    &String::deserialize(&mut serde_json::Deserializer::from_str(rest)).ok()?,
-                );
-            }
-            names.push(b'\n');
+        if OutputFormat::of(head.as_bytes()) == OutputFormat::Influx {
+            let [metric, window] = [",metric=", ",window="].map(|tag| influx::tag_after(head, tag).unwrap_or_default());
+            return Some(format!("{metric}\n{window}\n").into_bytes());
         }
-        Some(names)
+        let member = |name| String::deserialize(&mut serde_json::Deserializer::from_str(head.split_once(name)?.1)).ok();
+        Some(Self::names_of(&member(",\"metric\":")?, member(",\"window\":").as_deref()))
     }
 
     /// [`Self::names`] for the outputs of this metric and window definition.

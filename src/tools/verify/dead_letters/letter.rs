@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hotspare_kafka::Record;
-use hotspare_machine::record::{IDLE_LOSS_HEADERS, OFFSET_HEADER, READINGS_HEADER, REASONS_HEADER, TOPIC_HEADER};
+use hotspare_machine::record::{
+    IDLE_LOSS_HEADERS, ListedReading, OFFSET_HEADER, READINGS_HEADER, REASONS_HEADER, TOPIC_HEADER,
+};
 use hotspare_readings::{InputRecord, InspectedValue};
 use hotspare_types::sensors::rejection::IdleLosses;
 use hotspare_types::{Offset, PartitionId, WallTime};
@@ -59,7 +61,7 @@ impl Letter {
             let (reason, count) = pair.split_once('=')?;
             unlisted.insert(reason, count.parse().ok()?);
         }
-        let listed: Vec<(Option<u32>, Option<String>, String)> = serde_json::from_str(header(READINGS_HEADER)?).ok()?;
+        let listed = ListedReading::parse_all(header(READINGS_HEADER)?)?;
         let offset = Offset(header(OFFSET_HEADER)?.parse().ok()?);
         let (topic, partition) = (header("hotspare.topic")?, PartitionId(header("hotspare.partition")?.parse().ok()?));
         let original =
@@ -67,7 +69,7 @@ impl Letter {
         // A record that made a node panic would do the same here.
         let values = if unlisted.contains_key("internal_error") { Vec::new() } else { inspect(topic, &original) };
         let mut readings = Vec::new();
-        for (body, metric, reason) in listed {
+        for ListedReading { body, metric, reason } in listed {
             let left = unlisted.get_mut(reason.as_str())?;
             *left = left.checked_sub(1)?;
             let same_body = || values.iter().filter(|value| value.body == body);

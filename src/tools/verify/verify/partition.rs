@@ -118,10 +118,7 @@ pub(super) fn save_state(
 ) -> Result<(), VerifyError> {
     let mut check = Check::new(config, log, options, partition);
     let replayed = check.changelog(Offset(0))?;
-    match &options.states {
-        Some(folder) => start::save(folder, config, options, &replayed),
-        None => Ok(()),
-    }
+    start::save(config, options, &replayed)
 }
 
 pub(super) fn check(
@@ -245,9 +242,9 @@ impl<'a> Check<'a> {
         published::check_deleted(&readers, against, topics_begin.published_ms, findings.lost - lost_entries)?;
         published::load_examples(&readers, &mut findings)?;
         let is_complete = reaches_newest && !had_overdue_timers && !self.has_unjudged_finals;
-        let states = options.states.as_ref().filter(|_| against.changelog && findings.is_clean());
-        if let Some(folder) = states.filter(|_| is_complete) {
-            start::save(folder, config, options, &replayed)?;
+        let may_save = against.changelog && findings.is_clean();
+        if may_save && is_complete {
+            start::save(config, options, &replayed)?;
         }
         let (counters, before) = (clean.counters(), &begin.counters);
         let report = PartitionReport {
@@ -259,7 +256,7 @@ impl<'a> Check<'a> {
             input_restarted_at: Some(replayed.origin.begun_anew_at).filter(|commit| *commit > 0),
             migrated_at: config.settings().migration().map(|change| change.offset),
             reseeded_at: Some(replayed.origin.reseeded_at).filter(|commit| *commit > 0),
-            saving_postponed: states.is_some() && !is_complete,
+            saving_postponed: options.states.is_some() && may_save && !is_complete,
             input_lost: changelog.counters().lost,
             next_input_offset: end,
             input_end,

@@ -114,13 +114,9 @@ pub(super) fn settings_of(config: &Config, hash: u64) -> Arc<Settings> {
     Arc::clone(settings.lineage().find(|settings| settings.hash() == hash).unwrap_or(settings))
 }
 
-/// Saves the state in `folder` for the next verification.
-pub(super) fn save(
-    folder: &Path,
-    config: &Config,
-    options: &Options,
-    changelog: &Changelog,
-) -> Result<(), VerifyError> {
+/// Saves the state for the next verification, if the options name a folder for it.
+pub(super) fn save(config: &Config, options: &Options, changelog: &Changelog) -> Result<(), VerifyError> {
+    let Some(folder) = &options.states else { return Ok(()) };
     let store = &changelog.store;
     let Some(progress) = store.progress() else { return Ok(()) };
     let identity = LogIdentity { changelog_topic_id: options.changelog_topic_id.clone(), ..LogIdentity::default() };
