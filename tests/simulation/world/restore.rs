@@ -1,4 +1,5 @@
-//! The device table changes after a backup, and then the state returns to that backup. No alarm event may be published again.
+//! After a backup, the device table changes and loggers upload. Then the state returns to that backup, and nothing may be
+//! published again.
 
 use std::time::Duration;
 
@@ -6,6 +7,7 @@ use hotspare_kafka::model::{Isolation, NewRecord};
 use hotspare_os::simulation::faults::{Dice, Fault};
 use hotspare_os::simulation::seeds::SeedResult;
 use hotspare_os::simulation::{Crash, HostId};
+use hotspare_windows::changelog::kind;
 
 use super::{BACK_WITHIN, World};
 use crate::accidents::Accident;
@@ -30,17 +32,23 @@ name = "offline"
 silent = "1h"
 "#;
 
+/// An upload of this age is a backlog.
+const BACKLOG_AFTER: Duration = Duration::from_secs(62);
+
 impl World {
     pub(super) fn check_restore(mut self) -> SeedResult {
         let mut dice = Dice::new(self.seed, 99);
         self.run_until(Duration::from_secs(5));
         let mut backup = Vec::new();
+        let mut backlog_at = Duration::ZERO;
         // From a backup without any version, the replay would skip to the newest.
         let changes_before = 1 + dice.below(3);
         // The last changes come after the input has ended, so they share one offset.
         for index in 0..8 {
             if index == changes_before {
                 backup = self.back_up();
+                self.upload_with_gaps(&mut dice);
+                backlog_at = self.simulation.now() + BACKLOG_AFTER;
             }
             let host = HostId(dice.below(self.shape.nodes as u64).try_into().expect("few"));
             // With `--now`, the replay would switch elsewhere.
@@ -49,6 +57,9 @@ impl World {
             self.run_until(self.simulation.now() + Duration::from_millis(1_500 + dice.below(500)));
         }
         self.calm(self.simulation.now() + BACK_WITHIN);
+        if !self.producers.is_append_time {
+            self.run_until(backlog_at);
+        }
         let before = self.alarm_events();
 
         self.shape.hosts().for_each(|host| self.befall(Fault::Crash(host, Crash::Process)));
@@ -58,6 +69,10 @@ impl World {
         }
         for host in self.shape.hosts() {
             std::fs::remove_dir_all(self.disk(host).join("checkpoints")).ok();
+        }
+        if dice.chance(500) {
+            // A successor finds the notes, and replays the input.
+            self.happen(Event::Deed(Deed::KillAt("after_decode")));
         }
         self.run_until(self.simulation.now() + Duration::from_secs(2));
         self.calm(self.simulation.now() + BACK_WITHIN);
@@ -73,7 +88,33 @@ impl World {
                 after.len()
             ));
         }
+        let is_confirmation =
+            |record: &NewRecord| record.key.as_ref().is_some_and(|key| key.first() == Some(&kind::CONFIRMATION));
+        if !self.producers.is_append_time && !self.back_up().iter().all(|records| records.iter().any(is_confirmation)) {
+            self.checks.failures.push("the replay has not confirmed the watermark of each logger".to_owned());
+        }
         self.judge()
+    }
+
+    /// In each partition, a logger sends an old reading and a current one, and then one that is late for the old window.
+    fn upload_with_gaps(&self, dice: &mut Dice) {
+        let mut kafka = self.kafka.lock();
+        let now_ms = kafka.now_ms();
+        for partition in 0..self.shape.partitions {
+            let old_ms = now_ms - 3_600_000 * (2 + dice.below(20).cast_signed());
+            let device = format!("logger{partition}");
+            let records = [old_ms, now_ms, old_ms].map(|time_ms| {
+                let value = serde_json::json!({"device_id": device, "ts": time_ms, "value": 1}).to_string();
+                NewRecord {
+                    timestamp_ms: now_ms,
+                    key: Some(device.clone().into()),
+                    value: Some(value.into()),
+                    headers: Vec::new(),
+                }
+            });
+            let (topic, number) = self.producers.inputs.of(partition);
+            kafka.append(topic, number, &records).expect("the input exists");
+        }
     }
 
     /// The committed records of each partition of the changelog.

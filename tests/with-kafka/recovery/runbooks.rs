@@ -286,7 +286,7 @@ fn a_restore_neither_counts_a_late_reading_nor_hides_a_new_one() {
     upload(&cluster, "returning", timestamp, &[0]);
     cluster.wait_consumed();
     operator.run("hotspare state export backup --config hotspare.toml", 0, &[]);
-    let timestamp = wall_clock_ms() - 20_000;
+    let timestamp = wall_clock_ms();
     upload(&cluster, "logger", timestamp, &[0, 3 * HOUR_MS, 1_000]);
     operator.run("hotspare forget-device returning --wait 90s", 0, &[]);
     cluster.wait_until("both windows are closed", WITHIN, |it| {

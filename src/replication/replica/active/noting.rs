@@ -19,6 +19,8 @@ impl<M: StateMachine> ActiveLoop<M> {
             self.tenure.status.update(|status| status.end_reseeding());
             result?;
         }
+        // The state uses its notes only if it knows the stage, and a successor may have had nothing to commit so far.
+        self.owned.replica.advance_replay(self.next_input);
         Ok(())
     }
 

@@ -267,7 +267,9 @@ impl Time {
             let Some((fact, offset)) = self.facts.expired(now_ms.saturating_sub(FACTS_KEPT_MS)) else { return };
             self.facts.change(fact, None, open);
             // A broker's timestamps repeat what the facts said. A producer's do not.
-            if self.facts.get(Fact::ActiveSince).is_some() || matches!(fact, Fact::Release(_) | Fact::Hold(..)) {
+            if self.facts.get(Fact::ActiveSince).is_some()
+                || matches!(fact, Fact::Release(_) | Fact::Hold(..) | Fact::Confirmation(_))
+            {
                 self.facts.raise(Fact::ReplayFrom, offset.0.saturating_add(1), open);
             }
         }

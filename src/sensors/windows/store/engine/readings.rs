@@ -89,8 +89,9 @@ impl Engine {
             return Outcome::Duplicate;
         }
         let refusal = self.find_targets(found, settings, reading);
-        let is_suspect = |id| self.series.get(id).is_some_and(|it| self.record.suspects.include(it, reading.time_ms));
-        if let Some(id) = found.filter(|id| refusal.is_none() && is_suspect(*id))
+        if refusal.is_none()
+            && let Some(id) = found
+            && self.series.get(id).is_some_and(|series| self.record.suspects.include(series, reading.time_ms))
             && self.repeat_lateness(id, settings, reading)
         {
             let outcome = self.apply_in_general(found, settings, reading);

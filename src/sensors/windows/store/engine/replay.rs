@@ -33,16 +33,23 @@ pub(super) struct Replay {
     review: alarms::Review,
 }
 
+impl Replay {
+    /// Whether the notes of this topic are evidence. They are not in a run that only recomputes, such as `verify`.
+    fn uses_notes(&self, destination: Destination) -> bool {
+        self.stages[destination as usize].is_some_and(|stage| stage != ReplayStage::Void)
+    }
+}
+
 /// The position of a record that belongs to no sequence.
 fn single(destination: Destination, hash: u128) -> RunKey {
     RunKey { destination, sequence: hash.to_be_bytes(), first: 0 }
 }
 
-/// Leaves out the headers that depend on timers, or on more readings than a letter lists.
+/// Hashes a dead letter without the headers that depend on timers, or on more readings than the letter lists.
 fn letter_position(letter: PublishedRecord<'_>) -> RunKey {
-    let headers =
-        letter.headers.iter().filter(|(name, _)| name != REASONS_HEADER && !IDLE_LOSS_HEADERS.contains(&name.as_str()));
-    single(letter.destination, PublishedRecord { headers: &Vec::from_iter(headers.cloned()), ..letter }.hash().into())
+    let mut headers = letter.headers.to_vec();
+    headers.retain(|(name, _)| name != REASONS_HEADER && !IDLE_LOSS_HEADERS.contains(&name.as_str()));
+    single(letter.destination, PublishedRecord { headers: &headers, ..letter }.hash().into())
 }
 
 impl Engine {
@@ -76,9 +83,16 @@ impl Engine {
             self.notes.remove(key, &mut self.open);
         }
         let mut take = |form: &DeadLetter| {
-            let (key, value) = (form.key.as_deref(), form.value.as_deref());
-            let record = PublishedRecord { destination: Destination::DeadLetters, key, value, headers: &form.headers };
+            let destination = Destination::DeadLetters;
+            let record = PublishedRecord {
+                destination,
+                key: form.key.as_deref(),
+                value: form.value.as_deref(),
+                headers: &form.headers,
+            };
+            // A state that 0.6.0 has stored during a replay has the hashes of whole letters.
             self.notes.take(letter_position(record), &mut self.open)
+                || self.notes.take(single(destination, record.hash().into()), &mut self.open)
         };
         take(letter) || letter.shorter_forms().iter().any(take)
     }

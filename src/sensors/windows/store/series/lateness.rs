@@ -99,6 +99,8 @@ impl Placement<'_> {
             })
         } else if last_ms < closed_end_ms {
             Some(LateReason::FinalOutputs { closed_end_ms })
+        } else if is_session && let Some(closed_end_ms) = self.due_session_end_ms() {
+            Some(LateReason::FinalOutputs { closed_end_ms })
         } else if last_ms < oldest_end_ms && !self.is_after_own_window(window) {
             Some(LateReason::Retention { oldest_end_ms })
         } else if let Some(oldest_end_ms) = self.given_up_before_set_back(window) {
@@ -108,6 +110,16 @@ impl Placement<'_> {
         } else {
             None
         }
+    }
+
+    /// The end of the first session that ends after the reading, if that session is due. A confirmation fact raises the
+    /// watermark just before a reading, so due sessions can still be open.
+    fn due_session_end_ms(&self) -> Option<i64> {
+        let Self { definition, reading, .. } = *self;
+        let series = self.series.filter(|series| reading.time_ms < series.metadata.watermark_ms)?;
+        let from_ms = series.session_at(definition, reading.time_ms).unwrap_or(reading.time_ms);
+        let session = series.next_window(definition, from_ms)?;
+        (definition.due_ms(session) <= series.metadata.watermark_ms).then_some(session.end_ms)
     }
 
     /// Whether the retention cutoff has no effect on the reading.

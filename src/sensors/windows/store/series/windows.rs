@@ -106,6 +106,11 @@ impl Series {
         found.filter(|start_ms| range.start_ms < self.bounds(definition, *start_ms).end_ms)
     }
 
+    /// The start of the open session that contains a time.
+    pub(crate) fn session_at(&self, definition: Definition<'_>, time_ms: i64) -> Option<i64> {
+        self.overlapping(definition, Bounds { start_ms: time_ms, end_ms: time_ms + 1 })
+    }
+
     /// Adds a reading to the window at `start_ms` and, if windows come from panes, to its later windows.
     #[inline]
     pub(crate) fn add_to_windows(

@@ -1,6 +1,6 @@
 //! Producers' clocks, and a log time that is ahead.
 
-use hotspare_machine::state_machine::{Arrival, InputObservation, StateMachine, Timers};
+use hotspare_machine::state_machine::{Arrival, StateMachine, Timers};
 use serde_json::Value;
 
 use super::pair::Pair;
@@ -65,14 +65,7 @@ impl Partition {
     /// The input is proven to be consumed up to this time.
     fn prove(&mut self, now: i64) {
         let next = self.next();
-        let seen = InputObservation {
-            now_ms: ms(now),
-            since_ms: 0,
-            interruption_ms: None,
-            last_record_ms: None,
-            grown_ms: None,
-        };
-        self.pair.active.observe_input(next, seen);
+        self.pair.observe_end_of_input(next, ms(now));
         while !self.pair.active.tick(next, ms(now), 2) {
             self.commit();
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hotspare_machine::state_machine::{InputObservation, Timers};
 use hotspare_types::{Epoch, Offset};
 
 use super::{Record, store};
@@ -41,6 +42,13 @@ impl Pair {
         }
         self.active.apply(&record.borrowed(self.cost.records));
         self.cost.records += 1;
+    }
+
+    /// The input is proven to be consumed up to this time.
+    pub(super) fn observe_end_of_input(&mut self, next: Offset, now_ms: i64) {
+        let seen =
+            InputObservation { now_ms, since_ms: 0, interruption_ms: None, last_record_ms: None, grown_ms: None };
+        self.active.observe_input(next, seen);
     }
 
     pub(super) fn commit(&mut self) -> Batch {

@@ -1,11 +1,12 @@
 //! A replay reads the input as a backlog, and still publishes what the lost commits would have.
 
 use hotspare_machine::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
-use hotspare_machine::state_machine::{Arrival, InputObservation, StateMachine, Timers};
+use hotspare_machine::state_machine::{Arrival, StateMachine, Timers};
 use proptest::prelude::*;
 
 use super::pair::Pair;
 use super::*;
+use crate::changelog::{kind, log_time_value};
 use crate::store::time_facts::recorded_facts;
 use crate::window::OutputKey;
 
@@ -16,6 +17,9 @@ const TWO_WINDOWS: &str = "[[window]]\nname = 'short'\nsize = '10m'\n[[window]]\
 const HOPPING: &str = "[window]\nkind = 'hopping'\nsize = '4h'\nadvance = '30m'\n";
 const NO_LETTERS: &str = "[output]\ndead_letter = []\n";
 
+/// The number of windows that a part of a record may close.
+const PART_MAX: u64 = 3;
+
 type Published = (Destination, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(String, Option<Vec<u8>>)>);
 
 /// The device, the minute of a reading, and the minute at which it is sent.
@@ -24,7 +28,6 @@ type Sent = (&'static str, i64, i64);
 /// An active and its standby on a topic with `CreateTime`.
 struct Run {
     pair: Pair,
-    stage: Option<ReplayStage>,
     input: Vec<Record>,
     published: Vec<Published>,
 }
@@ -34,17 +37,20 @@ impl Run {
         let text =
             format!("[input]\ntopic = 'iot'\nrecords = ''\n[[input.value]]\nname = 'a'\npointer = '/a'\n{settings}");
         let settings = Arc::new(Settings::from_toml(&text).unwrap());
-        Self { pair: Pair::new(&settings), stage: None, input: Vec::new(), published: Vec::new() }
+        Self { pair: Pair::new(&settings), input: Vec::new(), published: Vec::new() }
     }
 
     fn next(&self) -> Offset {
         Offset(self.input.len().try_into().unwrap())
     }
 
-    fn commit(&mut self) {
-        for (destination, stage) in Destination::ALL.into_iter().filter_map(|it| Some((it, self.stage?))) {
+    fn set_stage(&mut self, stage: ReplayStage) {
+        for destination in Destination::ALL {
             self.pair.active.set_replay_stage(destination, stage);
         }
+    }
+
+    fn commit(&mut self) {
         let batch = self.pair.active.seal(Epoch(1), self.next());
         self.pair.replicate(&batch);
         let outputs =
@@ -71,7 +77,14 @@ impl Run {
         let (timestamp_ms, now_ms) = (record.timestamp_ms, BASE_MS + now * MINUTE_MS);
         let arrival = Arrival { offset: self.next(), timestamp_ms, is_append_time: false, now_ms };
         assert!(self.pair.active.advance_time(arrival, usize::MAX));
-        self.pair.active.apply(&record.borrowed(self.input.len()));
+        self.pair.active.follow_timestamp(timestamp_ms, usize::MAX);
+        loop {
+            self.pair.active.apply_part(&record.borrowed(self.input.len()), PART_MAX);
+            if !self.pair.active.is_mid_record() {
+                break;
+            }
+            self.commit();
+        }
         self.input.push(record);
         self.commit();
     }
@@ -81,24 +94,28 @@ impl Run {
     }
 
     fn wait_until(&mut self, now: i64) {
-        let (next, now_ms) = (self.next(), BASE_MS + now * MINUTE_MS);
-        let seen =
-            InputObservation { now_ms, since_ms: 0, interruption_ms: None, last_record_ms: None, grown_ms: None };
-        self.pair.active.observe_input(next, seen);
-        assert!(self.pair.active.tick(next, now_ms, usize::MAX));
+        let now_ms = BASE_MS + now * MINUTE_MS;
+        self.pair.observe_end_of_input(self.next(), now_ms);
+        assert!(self.pair.active.tick(self.next(), now_ms, usize::MAX));
         self.commit();
     }
 
-    /// Starts again from an empty state, and replays the input.
-    fn restore(&mut self, now: i64) {
+    /// Starts again from an empty state with notes. Returns the input.
+    fn lose_state(&mut self) -> Vec<Record> {
         self.pair = Pair::new(&Arc::clone(self.pair.active.settings()));
         for (destination, key, value, headers) in &self.published {
-            let (key, value) = (key.as_deref(), value.as_deref());
-            self.pair.active.note_published(PublishedRecord { destination: *destination, key, value, headers });
+            let record =
+                PublishedRecord { destination: *destination, key: key.as_deref(), value: value.as_deref(), headers };
+            self.pair.active.note_published(record);
         }
-        self.stage = Some(ReplayStage::Input);
-        std::mem::take(&mut self.input).into_iter().for_each(|record| self.apply(record, now));
-        self.stage = Some(ReplayStage::Timers);
+        std::mem::take(&mut self.input)
+    }
+
+    fn restore(&mut self, now: i64) {
+        let input = self.lose_state();
+        self.set_stage(ReplayStage::Input);
+        input.into_iter().for_each(|record| self.apply(record, now));
+        self.set_stage(ReplayStage::Timers);
         self.commit();
     }
 
@@ -150,7 +167,7 @@ fn a_reading_that_was_late_after_a_gap_is_late_in_the_replay() {
         restored.receive(&sent);
         let before = restored.sorted();
         restored.restore(200);
-        restored.stage = Some(ReplayStage::Done);
+        restored.set_stage(ReplayStage::Done);
         restored.commit();
         assert_eq!(restored.sorted(), before, "{settings}");
         assert_eq!(restored.recomputed(), before, "{settings}");
@@ -250,6 +267,79 @@ fn a_filled_window_stays_empty() {
         run.receive(&[("x", minute, 260), ("x", 261, 261)]);
         assert_eq!((run.counts(), run.pair.active.counters().late), (vec![1, 0, 0, 0], 1));
     }
+}
+
+#[test]
+fn notes_make_no_reading_late_if_they_are_void_or_the_run_only_recomputes() {
+    for (stage, late) in [(Some(ReplayStage::Input), 1), (Some(ReplayStage::Void), 0), (None, 0)] {
+        let mut run = Run::new(DEFAULTS);
+        run.receive(&[("x", 0, 0), ("x", 180, 180), ("x", 1, 180)]);
+        let input = run.lose_state();
+        if let Some(stage) = stage {
+            run.set_stage(stage);
+        }
+        // No commit drops the void notes before the late reading.
+        for (offset, record) in (0..).zip(&input) {
+            let arrival = Arrival {
+                offset: Offset(offset),
+                timestamp_ms: record.timestamp_ms,
+                is_append_time: false,
+                now_ms: BASE_MS + 200 * MINUTE_MS,
+            };
+            assert!(run.pair.active.advance_time(arrival, usize::MAX));
+            run.pair.active.apply(&record.borrowed(offset.try_into().unwrap()));
+        }
+        run.commit();
+        assert_eq!(run.pair.active.counters().late, late, "{stage:?}");
+    }
+}
+
+#[test]
+fn the_sessions_that_a_confirmation_makes_due_close_in_parts() {
+    let mut run = Run::new("[window]\nkind = 'session'\ngap = '1m'\ngrace = '1h'\n");
+    run.receive(&Vec::from_iter((0..10).map(|step| ("x", 2 * step, 2 * step))));
+    run.receive(&[("x", 180, 180), ("x", 18, 180)]);
+    let before = run.sorted();
+    run.restore(200);
+    assert_eq!((before.len(), run.sorted()), (11, before));
+    // The clean run has no notes, so its batches show what the parts have closed.
+    let mut clean = Pair::new(run.pair.active.settings());
+    let mut facts = recorded_facts(&run.pair.active);
+    let mut closed = Vec::new();
+    for record in &run.input {
+        let next = Offset(clean.cost.records.try_into().unwrap());
+        while let Some((before, fact)) = facts.pop_front_if(|(before, _)| *before <= next) {
+            assert!(fact.apply(&mut clean.active, before, usize::MAX));
+        }
+        loop {
+            clean.active.apply_part(&record.borrowed(clean.cost.records), PART_MAX);
+            closed.push(clean.commit().outputs().len());
+            if !clean.active.is_mid_record() {
+                break;
+            }
+        }
+        clean.cost.records += 1;
+    }
+    assert_eq!(closed[11..], [3, 3, 3, 1]);
+}
+
+#[test]
+fn the_note_that_the_last_release_has_stored_for_a_letter_still_holds_it_back() {
+    let mut run = Run::new(DEFAULTS);
+    run.receive(&[("x", 70, 70), ("x", 130, 130), ("x", 1, 130)]);
+    let (destination, key, value, headers) = run.published.pop().unwrap();
+    assert_eq!(destination, Destination::DeadLetters);
+    let hash = PublishedRecord { destination, key: key.as_deref(), value: value.as_deref(), headers: &headers }.hash();
+    let note = [&[kind::PUBLISHED_RUN, 2][..], &u128::from(hash).to_be_bytes(), &[0; 8]].concat();
+    run.published.clear();
+    let input = run.lose_state();
+    for store in [&mut run.pair.active, &mut run.pair.standby] {
+        store.apply_changelog(&note, Some(&log_time_value(0))).unwrap();
+    }
+    run.set_stage(ReplayStage::Input);
+    input.into_iter().for_each(|record| run.apply(record, 130));
+    assert_eq!(run.pair.active.counters().late, 1);
+    assert!(run.published.iter().all(|it| it.0 != Destination::DeadLetters));
 }
 
 /// Devices with gaps. A current reading comes first, and older ones may follow in any order.
