@@ -269,7 +269,7 @@ fn a_window_that_the_replay_closes_later_is_published_once() {
     operator.run("hotspare verify --states states --config hotspare.toml\ntest -e states/0", 0, &[]);
 }
 
-/// With the default windows. The replay of `logger` is a backlog, and the restore undoes the end of `returning`.
+/// With the default windows. The replay of `quiet` and `logger` is a backlog, and the restore undoes the end of `returning`.
 #[test]
 fn a_restore_neither_counts_a_late_reading_nor_hides_a_new_one() {
     const HOUR_MS: i64 = 3_600_000;
@@ -287,22 +287,29 @@ fn a_restore_neither_counts_a_late_reading_nor_hides_a_new_one() {
     cluster.wait_consumed();
     operator.run("hotspare state export backup --config hotspare.toml", 0, &[]);
     let timestamp = wall_clock_ms();
+    upload(&cluster, "quiet", timestamp, &[0, 3 * HOUR_MS]);
     upload(&cluster, "logger", timestamp, &[0, 3 * HOUR_MS, 1_000]);
     operator.run("hotspare forget-device returning --wait 90s", 0, &[]);
     cluster.wait_until("both windows are closed", WITHIN, |it| {
         (finals(it, "logger") + finals(it, "returning") == 2).then_some(())
     });
+    operator.run("hotspare verify --states states --config hotspare.toml\ntest -e states/0", 0, &[]);
     lose_changelog_while_stopped(&mut cluster);
     cluster.wait_until("the upload is a backlog", WITHIN, |_| (wall_clock_ms() > timestamp + 62_000).then_some(()));
     operator.run("hotspare state reseed backup --config hotspare.toml", 0, &[]);
     cluster.wait_consumed();
-    operator.run("hotspare verify --config hotspare.toml", 0, &[]);
+    // The saved state is that of a lost commit.
+    operator.run("hotspare verify --states states --config hotspare.toml\ndate -u +%FT%T.%3NZ > replayed", 0, &[]);
+    // Only now does the restored state close the window that the lost commits have published first.
+    upload(&cluster, "quiet", wall_clock_ms(), &[3 * HOUR_MS + 1_000]);
+    cluster.wait_consumed();
+    operator.run("hotspare verify --since \"$(cat replayed)\" --config hotspare.toml", 0, &[]);
     upload(&cluster, "logger", wall_clock_ms(), &[3 * HOUR_MS + 1_000]);
     upload(&cluster, "returning", wall_clock_ms(), &[1_000, 2_000, 3 * HOUR_MS]);
     cluster.wait_until("the fuller window is published", WITHIN, |it| (finals(it, "returning") == 2).then_some(()));
     let outputs = cluster.broker.read_committed(&cluster.output_topic());
     let counts = outputs.iter().map(|it| it.text().parse::<serde_json::Value>().expect("JSON")["count"].clone());
-    assert_eq!(Vec::from_iter(counts), [1, 1, 3]);
+    assert_eq!(Vec::from_iter(counts), [1, 1, 1, 3]);
 }
 
 #[test]

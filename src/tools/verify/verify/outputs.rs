@@ -117,6 +117,7 @@ impl OutputCheck {
             window: WindowHistory::default(),
             unmatched: rows.sibling(),
             first_later: u64::MAX,
+            ahead_until: 0,
         };
         Self {
             rows,
@@ -163,6 +164,12 @@ impl OutputCheck {
         if let Some(row) = self.row(EARLIER, 0, key, value.unwrap_or_default()) {
             self.add_published(row);
         }
+    }
+
+    /// Notes that lost commits have published the outputs below this offset, and that the start state has replayed only some
+    /// of them. A replay can close windows in another order, so any of them can precede the start.
+    pub(super) fn set_ahead_until(&mut self, offset: i64) {
+        self.comparison.ahead_until = offset.cast_unsigned();
     }
 
     /// Notes that the output at this offset is newer than the start of the recomputation.
@@ -247,6 +254,8 @@ struct Comparison {
     unmatched: Sorter<3>,
     /// The lowest offset of an output that provably follows the start of the recomputation.
     first_later: u64,
+    /// A match below this offset proves nothing about the outputs that follow it.
+    ahead_until: u64,
 }
 
 impl Comparison {
@@ -278,7 +287,7 @@ impl Comparison {
                 continue;
             };
             // A repeated state of an open window may have been published before the start.
-            if !self.may_repeat || row.rank == FINAL {
+            if (!self.may_repeat || row.rank == FINAL) && row.position >= self.ahead_until {
                 self.first_later = self.first_later.min(row.position);
             }
             if equal.is_none() && counterpart.source == RECOMPUTED {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::LogIdentity;
-use hotspare_machine::changelog::Receipts;
+use hotspare_machine::changelog::{Origin, Receipts};
 use hotspare_replica::checkpoint::{Directory, DirectoryOptions, Header, Requirements};
 use hotspare_replica::restore;
 use hotspare_types::{Offset, PartitionId, WallTime};
@@ -64,6 +64,7 @@ pub(super) struct StartState {
 pub(super) struct SavedState {
     pub(super) start: StartState,
     changelog_topic_id: String,
+    reseeded_at: u64,
 }
 
 impl SavedState {
@@ -73,7 +74,7 @@ impl SavedState {
     }
 
     /// Whether verification can resume from this saved state: applying the remaining input to it should yield the changelog's
-    /// state.
+    /// state. That does not hold for the state of a lost commit, because a replay records other facts about time.
     pub(super) fn leads_to(&self, changelog: &Changelog, replayable: RepeatableRange, is_recreated: bool) -> bool {
         let Some(saved) = self.start.store.progress() else { return false };
         let newest = changelog.store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
@@ -81,7 +82,15 @@ impl SavedState {
         let is_rewound = origin.reseeded_at > 0 && saved.next_input_offset > newest;
         // A recreated changelog topic continues the saved state only if it was reseeded without a reset of the input offset.
         let is_carried = !is_recreated || origin.reseeded_at > origin.begun_anew_at;
-        is_carried && !is_rewound && replayable.contains(saved.commit, saved.next_input_offset)
+        let is_reseeded_since = origin.reseeded_at > 0 && (is_recreated || origin.reseeded_at != self.reseeded_at);
+        let is_lost = is_reseeded_since && (saved.commit >= origin.reseeded_at || self.is_abandoned(&origin.receipts));
+        is_carried && !is_rewound && !is_lost && replayable.contains(saved.commit, saved.next_input_offset)
+    }
+
+    /// Whether a restore has returned to a commit that had published fewer outputs than this state.
+    fn is_abandoned(&self, newest: &Receipts) -> bool {
+        let (Some(own), Some(newest)) = (&self.start.receipts.output, &newest.output) else { return false };
+        newest.abandoned.iter().any(|offsets| offsets.start < own.from && !own.abandoned.contains(offsets))
     }
 }
 
@@ -97,9 +106,9 @@ pub(super) fn load(folder: &Path, config: &Config, partition: PartitionId) -> Op
     let found = directory.newest_valid(&expect, |mut loaded| {
         let mut store = Store::new(settings_of(config, loaded.header.semantics_hash), partition);
         restore::load_checkpoint(&mut store, &mut loaded)?;
-        let receipts = loaded.header.origin.take().unwrap_or_default().receipts;
+        let Origin { receipts, reseeded_at, .. } = loaded.header.origin.take().unwrap_or_default();
         let start = StartState { store, at_ms: loaded.header.created_at_ms, is_from_changelog: false, receipts };
-        Ok(SavedState { start, changelog_topic_id: loaded.header.changelog_topic_id.clone() })
+        Ok(SavedState { start, changelog_topic_id: loaded.header.changelog_topic_id.clone(), reseeded_at })
     });
     let (start, refused) = found.ok()?;
     for refusal in refused {

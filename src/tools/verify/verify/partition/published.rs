@@ -98,6 +98,12 @@ impl Check<'_> {
         let (from, end, _) = reader.since(begin.published_ms)?;
         let first = begin.offset(begin.output, from);
         let ahead = ahead_of_start(&reader, begin.receipts.output.as_ref(), first)?;
+        if let Some(start) = &begin.receipts.output
+            && start.ahead_from.is_some()
+            && let Some(offsets) = start.abandoned.last()
+        {
+            self.outputs.set_ahead_until(offsets.end.0);
+        }
         // The lost commits took with them the exact offsets at which they had switched the device table.
         if newest.output.iter().flat_map(|receipt| &receipt.abandoned).any(|offsets| offsets.end > ahead.start) {
             self.outputs.ignore_labels(self.config.settings().column_label_names());
