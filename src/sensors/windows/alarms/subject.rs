@@ -47,7 +47,7 @@ pub(crate) struct Subject {
     pub(crate) selection: Selection,
     /// The number of alarms that were raised.
     pub(crate) raises: u64,
-    /// Those on windows are counted apart, because a replay can close a window after another reading.
+    /// The number of alarms on windows. They have their own count, because a replay can close a window one reading later.
     pub(crate) window_raises: u64,
     /// The open alarms and running durations, in order of name.
     pub(crate) alarms: Vec<Alarm>,

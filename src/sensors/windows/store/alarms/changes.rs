@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::{AlarmRunner, AlarmState};
-use crate::alarms::{Alarms, Subject, SubjectKey};
+use crate::alarms::{Alarms, Kind, Subject, SubjectKey};
 use crate::changelog::Fact;
 use crate::devices::DeviceTable;
 use crate::store::ids::SeriesId;
@@ -159,7 +159,12 @@ impl<'a> AlarmRunner<'a> {
         let has_new_rule = replaced
             .is_some_and(|(before, _)| !alarms.watching(key.metric).all(|rule| rule.is_unchanged(before, key.metric)));
         let has_row = alarms.schema.is_some() || subject.row_hash != 0 || subject.exclusions.is_some();
+        // Both counts continue the shared one. A replay can switch the rules at another offset, and should give the same ids.
+        let splits_count = alarms.counts_windows_apart
+            && replaced.is_some_and(|(before, _)| !before.counts_windows_apart)
+            && alarms.watching(key.metric).any(|rule| matches!(rule.kind, Kind::Windows(_)));
         if !(is_ahead
+            || (splits_count && subject.raises > 0)
             || has_row
             || subject.latest.is_some()
             || subject.expired.is_some()
@@ -174,6 +179,9 @@ impl<'a> AlarmRunner<'a> {
         self.change_subject(id, |watch| {
             if has_unused_signs {
                 watch.subject.signs = None;
+            }
+            if splits_count {
+                watch.subject.window_raises = watch.subject.raises;
             }
             watch.subject.set_back(latest_ms);
             watch.drop_removed_rules(is_gone, log_time_ms);

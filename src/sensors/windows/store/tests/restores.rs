@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use super::pair::Pair;
 use super::*;
 use crate::changelog::{kind, log_time_value};
+use crate::settings::PREVIOUS_RULES_VERSION;
 use crate::store::time_facts::recorded_facts;
 use crate::window::OutputKey;
 
@@ -16,6 +17,8 @@ const WEIGHTED: &str = "[output.time_weighted_mean]\nhold = '1h'\n";
 const TWO_WINDOWS: &str = "[[window]]\nname = 'short'\nsize = '10m'\n[[window]]\nname = 'long'\nsize = '1d'\n";
 const HOPPING: &str = "[window]\nkind = 'hopping'\nsize = '4h'\nadvance = '30m'\n";
 const NO_LETTERS: &str = "[output]\ndead_letter = []\n";
+const MIXED_RULES: &str =
+    "[[alarm]]\nname = 'full'\nraise = 'window.count >= 2'\n[[alarm]]\nname = 'high'\nraise = 'value > 5'\n";
 
 /// The number of windows that a part of a record may close.
 const PART_MAX: u64 = 3;
@@ -30,14 +33,22 @@ struct Run {
     pair: Pair,
     input: Vec<Record>,
     published: Vec<Published>,
+    /// The number of outputs in each batch.
+    batch_outputs: Vec<usize>,
 }
 
 impl Run {
     fn new(settings: &str) -> Self {
-        let text =
-            format!("[input]\ntopic = 'iot'\nrecords = ''\n[[input.value]]\nname = 'a'\npointer = '/a'\n{settings}");
-        let settings = Arc::new(Settings::from_toml(&text).unwrap());
-        Self { pair: Pair::new(&settings), input: Vec::new(), published: Vec::new() }
+        Self::with_settings(&Arc::new(Self::compile(settings)))
+    }
+
+    fn compile(settings: &str) -> Settings {
+        let input = "[input]\ntopic = 'iot'\nrecords = ''\n[[input.value]]\nname = 'a'\npointer = '/a'\n";
+        Settings::from_toml(&format!("{input}{settings}")).unwrap()
+    }
+
+    fn with_settings(settings: &Arc<Settings>) -> Self {
+        Self { pair: Pair::new(settings), input: Vec::new(), published: Vec::new(), batch_outputs: Vec::new() }
     }
 
     fn next(&self) -> Offset {
@@ -53,6 +64,7 @@ impl Run {
     fn commit(&mut self) {
         let batch = self.pair.active.seal(Epoch(1), self.next());
         self.pair.replicate(&batch);
+        self.batch_outputs.push(batch.outputs().len());
         let outputs =
             outputs(&batch).into_iter().map(|(key, value)| (Destination::Outputs, Some(key), Some(value), Vec::new()));
         let events =
@@ -73,11 +85,15 @@ impl Run {
         self.apply(Record { timestamp_ms, value: Some(format!("[{}]", bodies.join(","))) }, now);
     }
 
-    fn apply(&mut self, record: Record, now: i64) {
+    fn arrive(&mut self, record: &Record, now: i64) {
         let (timestamp_ms, now_ms) = (record.timestamp_ms, BASE_MS + now * MINUTE_MS);
         let arrival = Arrival { offset: self.next(), timestamp_ms, is_append_time: false, now_ms };
         assert!(self.pair.active.advance_time(arrival, usize::MAX));
         self.pair.active.follow_timestamp(timestamp_ms, usize::MAX);
+    }
+
+    /// Commits between the parts, but not after the last one.
+    fn apply_parts(&mut self, record: Record) {
         loop {
             self.pair.active.apply_part(&record.borrowed(self.input.len()), PART_MAX);
             if !self.pair.active.is_mid_record() {
@@ -86,6 +102,23 @@ impl Run {
             self.commit();
         }
         self.input.push(record);
+    }
+
+    fn apply(&mut self, record: Record, now: i64) {
+        self.arrive(&record, now);
+        self.apply_parts(record);
+        self.commit();
+    }
+
+    fn send_value(&mut self, minute: i64, value: &str) {
+        let record = reading("x", minute, value);
+        self.apply(Record { value: record.value.map(|body| format!("[{body}]")), ..record }, minute);
+    }
+
+    fn upgrade_rules(&mut self) {
+        let next = self.pair.active.plan_upgrade(self.next()).unwrap().unwrap().settings.unwrap();
+        self.pair.standby.switch_settings(Arc::clone(&next), true);
+        self.pair.active.switch_settings(next, false);
         self.commit();
     }
 
@@ -130,19 +163,18 @@ impl Run {
         published
     }
 
-    /// What a run over the same input and facts publishes, as in `verify`.
-    fn recomputed(&self) -> Vec<String> {
-        let mut clean = Self { pair: Pair::new(self.pair.active.settings()), ..Self::new("") };
+    /// A run over the same input and facts, as in `verify`.
+    fn recomputed(&self) -> Self {
+        let mut clean = Self::with_settings(self.pair.active.settings());
         let mut facts = recorded_facts(&self.pair.active);
         for record in &self.input {
             while let Some((before, fact)) = facts.pop_front_if(|(before, _)| *before <= clean.next()) {
                 assert!(fact.apply(&mut clean.pair.active, before, usize::MAX));
             }
-            clean.pair.active.apply(&record.borrowed(clean.input.len()));
-            clean.input.push(record.clone());
+            clean.apply_parts(record.clone());
             clean.commit();
         }
-        clean.sorted()
+        clean
     }
 }
 
@@ -170,7 +202,7 @@ fn a_reading_that_was_late_after_a_gap_is_late_in_the_replay() {
         restored.set_stage(ReplayStage::Done);
         restored.commit();
         assert_eq!(restored.sorted(), before, "{settings}");
-        assert_eq!(restored.recomputed(), before, "{settings}");
+        assert_eq!(restored.recomputed().sorted(), before, "{settings}");
     }
 }
 
@@ -238,15 +270,38 @@ fn readings_that_silence_made_late_publish_nothing_twice() {
 
 #[test]
 fn alarms_keep_their_ids_if_the_replay_closes_a_window_after_another_reading() {
-    let rules =
-        "[[alarm]]\nname = 'full'\nraise = 'window.count >= 2'\n[[alarm]]\nname = 'high'\nraise = 'value > 5'\n";
-    let mut run = Run::new(rules);
+    let mut run = Run::new(MIXED_RULES);
     run.receive(&[("x", 0, 0), ("x", 1, 1), ("x", 180, 180)]);
-    let high = reading("x", 181, "9");
-    run.apply(Record { value: high.value.map(|body| format!("[{body}]")), ..high }, 181);
+    run.send_value(181, "9");
     let before = run.sorted();
     run.restore(200);
     assert_eq!((before.len(), run.sorted()), (3, before));
+}
+
+#[test]
+fn alarms_of_one_kind_have_the_same_ids_wherever_the_rules_switch() {
+    let previous = Arc::new(Run::compile(MIXED_RULES).with_rules_version(PREVIOUS_RULES_VERSION).unwrap());
+    let on_windows = [(130, "1"), (190, "1"), (191, "1"), (250, "1"), (310, "1"), (311, "1"), (370, "1")];
+    let on_readings = [(130, "9"), (190, "1"), (250, "9")];
+    for later in [&on_windows[..], &on_readings] {
+        let events = |switch_at: usize| {
+            let mut run = Run::with_settings(&previous);
+            for (minute, value) in [(0, "9"), (1, "1"), (70, "1")] {
+                run.send_value(minute, value);
+            }
+            for (index, (minute, value)) in later.iter().enumerate() {
+                if index == switch_at {
+                    run.upgrade_rules();
+                }
+                run.send_value(*minute, value);
+            }
+            run.published.retain(|it| it.0 == Destination::Alarms);
+            run.sorted()
+        };
+        let unswitched = events(later.len());
+        assert_eq!(unswitched.iter().filter(|event| event.contains(r#""state":"raised""#)).count(), 4);
+        (0..later.len()).for_each(|switch_at| assert_eq!(events(switch_at), unswitched, "{switch_at} {later:?}"));
+    }
 }
 
 #[test]
@@ -279,15 +334,9 @@ fn notes_make_no_reading_late_if_they_are_void_or_the_run_only_recomputes() {
             run.set_stage(stage);
         }
         // No commit drops the void notes before the late reading.
-        for (offset, record) in (0..).zip(&input) {
-            let arrival = Arrival {
-                offset: Offset(offset),
-                timestamp_ms: record.timestamp_ms,
-                is_append_time: false,
-                now_ms: BASE_MS + 200 * MINUTE_MS,
-            };
-            assert!(run.pair.active.advance_time(arrival, usize::MAX));
-            run.pair.active.apply(&record.borrowed(offset.try_into().unwrap()));
+        for record in input {
+            run.arrive(&record, 200);
+            run.apply_parts(record);
         }
         run.commit();
         assert_eq!(run.pair.active.counters().late, late, "{stage:?}");
@@ -303,24 +352,7 @@ fn the_sessions_that_a_confirmation_makes_due_close_in_parts() {
     run.restore(200);
     assert_eq!((before.len(), run.sorted()), (11, before));
     // The clean run has no notes, so its batches show what the parts have closed.
-    let mut clean = Pair::new(run.pair.active.settings());
-    let mut facts = recorded_facts(&run.pair.active);
-    let mut closed = Vec::new();
-    for record in &run.input {
-        let next = Offset(clean.cost.records.try_into().unwrap());
-        while let Some((before, fact)) = facts.pop_front_if(|(before, _)| *before <= next) {
-            assert!(fact.apply(&mut clean.active, before, usize::MAX));
-        }
-        loop {
-            clean.active.apply_part(&record.borrowed(clean.cost.records), PART_MAX);
-            closed.push(clean.commit().outputs().len());
-            if !clean.active.is_mid_record() {
-                break;
-            }
-        }
-        clean.cost.records += 1;
-    }
-    assert_eq!(closed[11..], [3, 3, 3, 1]);
+    assert_eq!(run.recomputed().batch_outputs[11..], [3, 3, 3, 1]);
 }
 
 #[test]
@@ -364,6 +396,6 @@ proptest! {
         let now = sent.last().unwrap().2 + 10;
         let [restored, undisturbed] = with_and_without_restore(settings, &sent, now);
         prop_assert_eq!(restored.sorted(), undisturbed.sorted());
-        prop_assert_eq!(restored.sorted(), restored.recomputed());
+        prop_assert_eq!(restored.sorted(), restored.recomputed().sorted());
     }
 }
