@@ -7,7 +7,7 @@ use hotspare_kafka::model::{Isolation, NewRecord};
 use hotspare_os::simulation::faults::{Dice, Fault};
 use hotspare_os::simulation::seeds::SeedResult;
 use hotspare_os::simulation::{Crash, HostId};
-use hotspare_windows::changelog::kind;
+use hotspare_windows::changelog::{EntryKey, Fact};
 
 use super::{BACK_WITHIN, World};
 use crate::accidents::Accident;
@@ -88,12 +88,19 @@ impl World {
                 after.len()
             ));
         }
-        let is_confirmation =
-            |record: &NewRecord| record.key.as_ref().is_some_and(|key| key.first() == Some(&kind::CONFIRMATION));
-        if !self.producers.is_append_time && !self.back_up().iter().all(|records| records.iter().any(is_confirmation)) {
+        if !self.producers.is_append_time && !self.has_confirmations() {
             self.checks.failures.push("the replay has not confirmed the watermark of each logger".to_owned());
         }
         self.judge()
+    }
+
+    /// Whether the changelog of each partition has a confirmation fact.
+    fn has_confirmations(&self) -> bool {
+        let kafka = self.kafka.lock();
+        (0..self.shape.partitions).all(|partition| {
+            committed(&kafka, self.configs[0].topics.changelog(), partition)
+                .any(|(key, _)| matches!(EntryKey::decode(key), Some(EntryKey::Fact(Fact::Confirmation(_)))))
+        })
     }
 
     /// In each partition, a logger sends an old reading and a current one, and then one that is late for the old window.

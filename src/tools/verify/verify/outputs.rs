@@ -254,7 +254,8 @@ struct Comparison {
     unmatched: Sorter<3>,
     /// The lowest offset of an output that provably follows the start of the recomputation.
     first_later: u64,
-    /// A match below this offset proves nothing about the outputs that follow it.
+    /// Lost commits have published the outputs below this offset. If one of them is recomputed, later ones can still precede
+    /// the start of the recomputation.
     ahead_until: u64,
 }
 

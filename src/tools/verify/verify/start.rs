@@ -87,9 +87,10 @@ impl SavedState {
         is_carried && !is_rewound && !is_lost && replayable.contains(saved.commit, saved.next_input_offset)
     }
 
-    /// Whether a restore has returned to a commit that had published fewer outputs than this state.
+    /// Whether this state belongs to a lost commit: a later restore has gone back to before the state's last outputs.
     fn is_abandoned(&self, newest: &Receipts) -> bool {
-        let (Some(own), Some(newest)) = (&self.start.receipts.output, &newest.output) else { return false };
+        let Some(own) = &self.start.receipts.output else { return false };
+        let Some(newest) = &newest.output else { return false };
         newest.abandoned.iter().any(|offsets| offsets.start < own.from && !own.abandoned.contains(offsets))
     }
 }

@@ -166,9 +166,9 @@ impl Engine {
     /// The least watermark that explains why the lost commits have not counted this reading. Returns `None` if no reading
     /// of the series is new enough for that watermark.
     fn lost_watermark_ms(&self, id: SeriesId, settings: &Settings, reading: &Reading<'_>) -> Option<i64> {
-        let series = self.series.get(id)?;
+        let series = self.series.get(id).filter(|_| settings.has_current_rules())?;
         let newest_ms = series.newest_ms(settings);
-        if !settings.has_current_rules() || newest_ms <= series.metadata.watermark_ms {
+        if newest_ms <= series.metadata.watermark_ms {
             return None;
         }
         let is_listed = self.is_listed_as_late(reading);
