@@ -341,6 +341,17 @@ fn a_saved_state_is_checked_across_a_reseed_and_exposes_a_silent_empty_start() {
 }
 
 #[test]
+fn the_input_that_a_saved_state_no_longer_reaches_is_reported() {
+    let mut partition = Partition::new();
+    partition.options.states = Some(partition.folder.path().join("states"));
+    assert_eq!(partition.assert_verified(0..25).unchecked_from, None);
+    partition.feed(10);
+    partition.kafka().delete_before("input", 0, 30).unwrap();
+    assert_eq!(partition.assert_verified(30..35).unchecked_from, Some(Offset(25)));
+    assert_eq!(partition.assert_verified(35..35).unchecked_from, None);
+}
+
+#[test]
 fn replicas_and_verify_follow_more_than_a_hundred_changes() {
     let mut partition = Partition::new();
     for seconds in 1..=105 {

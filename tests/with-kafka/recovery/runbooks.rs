@@ -303,13 +303,18 @@ fn a_restore_neither_counts_a_late_reading_nor_hides_a_new_one() {
     // Only now does the restored state close the window that the lost commits have published first.
     upload(&cluster, "quiet", wall_clock_ms(), &[3 * HOUR_MS + 1_000]);
     cluster.wait_consumed();
-    operator.run("hotspare verify --since \"$(cat replayed)\" --config hotspare.toml", 0, &[]);
+    let verify_since = "hotspare verify --since \"$(cat replayed)\" --config hotspare.toml";
+    operator.run(verify_since, 0, &[]);
+    // No output of the cluster shows that this foreign one is newer than the replay.
+    let foreign = cluster.broker.read_committed(&cluster.output_topic())[0].text().replace("quiet", "ghost");
+    cluster.broker.produce(&cluster.output_topic(), &[Rec::new(0, "ghost", foreign)]);
+    operator.run(verify_since, 6, &["0 lost, 0 duplicated, 1 wrong"]);
     upload(&cluster, "logger", wall_clock_ms(), &[3 * HOUR_MS + 1_000]);
     upload(&cluster, "returning", wall_clock_ms(), &[1_000, 2_000, 3 * HOUR_MS]);
     cluster.wait_until("the fuller window is published", WITHIN, |it| (finals(it, "returning") == 2).then_some(()));
     let outputs = cluster.broker.read_committed(&cluster.output_topic());
     let counts = outputs.iter().map(|it| it.text().parse::<serde_json::Value>().expect("JSON")["count"].clone());
-    assert_eq!(Vec::from_iter(counts), [1, 1, 1, 3]);
+    assert_eq!(Vec::from_iter(counts), [1, 1, 1, 1, 3]);
 }
 
 #[test]

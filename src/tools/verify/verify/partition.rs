@@ -42,6 +42,8 @@ pub struct PartitionReport {
     pub commit: u64,
     /// The input offset at which the recomputation started.
     pub first_input_offset: Offset,
+    /// The input offset of a state in `--states` that could not be continued, if the recomputation started later than that.
+    pub unchecked_from: Option<Offset>,
     /// Time of the commit from which the recomputation resumed, or `None` if it started at the first input record.
     pub since: Option<String>,
     /// The commit at which the input offset was last reset, by a repair or by starting in the middle of the topic. Earlier
@@ -107,6 +109,8 @@ struct Check<'a> {
     findings: Findings,
     /// Whether a later run has to judge final outputs that a restored state has yet to compute again.
     has_unjudged_finals: bool,
+    /// The input offset at which the previous run with `--states` ended.
+    saved_input_offset: Option<Offset>,
 }
 
 /// Saves the current state in `options.states` as the starting point of a later verification.
@@ -150,6 +154,7 @@ impl<'a> Check<'a> {
             tables: TableReader::new(log),
             findings: Findings::default(),
             has_unjudged_finals: false,
+            saved_input_offset: None,
         }
     }
 
@@ -252,6 +257,7 @@ impl<'a> Check<'a> {
             epoch: progress.as_ref().map_or(Epoch(0), |progress| progress.epoch),
             commit: progress.as_ref().map_or(0, |progress| progress.commit),
             first_input_offset: begin.next_input,
+            unchecked_from: self.saved_input_offset.filter(|offset| *offset < begin.next_input),
             since: since_ms.map(start::format_time),
             input_restarted_at: Some(replayed.origin.begun_anew_at).filter(|commit| *commit > 0),
             migrated_at: config.settings().migration().map(|change| change.offset),
@@ -297,13 +303,14 @@ impl<'a> Check<'a> {
     }
 
     /// Chooses the state from which the recomputation resumes. `None` means an empty state and the first input record.
-    fn start(&self, input_begin: Offset, replayed: &Changelog) -> Result<Option<StartState>, VerifyError> {
+    fn start(&mut self, input_begin: Offset, replayed: &Changelog) -> Result<Option<StartState>, VerifyError> {
         let (partition, options) = (self.partition, self.options);
         let settings = self.config.settings();
         let has_all_settings = settings.folded_changes() == 0 && settings.migration().is_none();
         let replayable = RepeatableRange { input_begin, restarted_at: replayed.origin.begun_anew_at };
         if options.since_ms.is_none() {
             let saved = options.states.as_ref().and_then(|folder| start::load(folder, self.config, partition));
+            self.saved_input_offset = saved.as_ref().and_then(|it| Some(it.start.store.progress()?.next_input_offset));
             let is_recreated = saved.as_ref().is_some_and(|saved| !saved.is_from_topic(&options.changelog_topic_id));
             if let Some(saved) = saved.filter(|saved| saved.leads_to(replayed, replayable, is_recreated)) {
                 return Ok(Some(saved.start));

@@ -33,6 +33,13 @@ pub fn show(report: &Report, out: &mut dyn Write) -> io::Result<()> {
             let (partition, offset) = (part.partition, part.first_input_offset);
             writeln!(out, "partition {partition}: checked since {since}, from input offset {offset} on")?;
         }
+        if let Some(from) = part.unchecked_from {
+            let (partition, last) = (part.partition, part.first_input_offset.0 - 1);
+            writeln!(
+                out,
+                "partition {partition}: the saved state cannot be continued, so the input offsets {from} to {last} are not checked"
+            )?;
+        }
         if let Some(offset) = part.migrated_at {
             let partition = part.partition;
             writeln!(

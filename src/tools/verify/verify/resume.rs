@@ -8,8 +8,8 @@ use hotspare_types::Offset;
 use super::VerifyError;
 use super::reader::RangeReader;
 
-/// The offset after the records that the commit with the receipt `start` had published. `None` if the topic no longer has them,
-/// or was ahead of the state. Timestamps have to serve then.
+/// The offset after the records that the commit with the receipt `start` had published. `None` if the topic no longer has them.
+/// Timestamps have to serve then.
 pub(super) fn first_offset(
     reader: &RangeReader<'_>,
     start: Option<&Receipt>,
@@ -18,7 +18,7 @@ pub(super) fn first_offset(
     let Some((start, newest)) = start.zip(newest) else { return Ok(None) };
     let (first, end) = reader.bounds()?;
     let is_replaced = !start.topic_id.is_empty() && start.topic_id != newest.topic_id;
-    if is_replaced || start.ahead_from.is_some() || !(first..=end.min(newest.from)).contains(&start.from) {
+    if is_replaced || !(first..=end.min(newest.from)).contains(&start.from) {
         return Ok(None);
     }
     if start.records == 0 {

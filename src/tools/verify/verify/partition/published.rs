@@ -21,6 +21,8 @@ pub(super) struct Begin {
     /// These offsets come from receipts, and are exact. The times apply without them.
     output: Option<Offset>,
     alarms: Option<Offset>,
+    /// For a start during a replay: the offset after the outputs of both the start state and the lost commits.
+    new_output: Option<Offset>,
     /// The time of the start state.
     pub(super) state_ms: Option<i64>,
     /// The same, if it is a timestamp of the broker.
@@ -47,6 +49,16 @@ fn is_abandoned(newest: Option<&Receipt>, offset: Offset) -> bool {
     newest.is_some_and(|receipt| receipt.abandoned.iter().any(|offsets| offsets.contains(&offset)))
 }
 
+/// Whether the topic had records of lost commits that this state was still replaying.
+fn is_ahead(start: Option<&Receipt>) -> bool {
+    start.is_some_and(|receipt| receipt.ahead_from.is_some())
+}
+
+/// The offset after those records.
+fn ahead_until(start: Option<&Receipt>) -> Option<Offset> {
+    Some(start.filter(|_| is_ahead(start))?.abandoned.last()?.end)
+}
+
 /// The records before `first` that were still ahead of the start state, so that the active has not published them again.
 fn ahead_of_start(
     reader: &RangeReader<'_>,
@@ -64,7 +76,7 @@ impl Check<'_> {
         // back to the state's log time to find those results.
         let published_ms = changelog.reseeded_ms.map_or(*at_ms, |_| store.log_time_ms().min(*at_ms));
         // The reseed may have brought back a state of an older release, whose rules had already published what the replay computes.
-        let is_replaying = receipts.output.as_ref().is_some_and(|receipt| receipt.ahead_from.is_some());
+        let is_replaying = is_ahead(receipts.output.as_ref());
         let has_older_results =
             self.config.settings().migration().is_some() && (changelog.may_have_reseeded_older || is_replaying);
         let older_rules_ms = changelog.reseeded_ms.filter(|reseeded_ms| has_older_results && reseeded_ms <= at_ms);
@@ -75,9 +87,12 @@ impl Check<'_> {
             first_offset(&self.reader(topic), start.as_ref().filter(|_| is_compared && follows_reseed), newest.as_ref())
         };
         let newest = &changelog.origin.receipts;
+        let output = find(Topic::Output, self.options.against.output, &receipts.output, &newest.output)?;
+        let has_alarms = self.alarms.is_some() && !is_ahead(receipts.alarms.as_ref());
         Ok(Begin {
-            output: find(Topic::Output, self.options.against.output, &receipts.output, &newest.output)?,
-            alarms: find(Topic::Alarms, self.alarms.is_some(), &receipts.alarms, &newest.alarms)?,
+            output: output.filter(|_| !is_replaying),
+            alarms: find(Topic::Alarms, has_alarms, &receipts.alarms, &newest.alarms)?,
+            new_output: output.zip(ahead_until(receipts.output.as_ref())).map(|(own, lost)| own.max(lost)),
             state_ms: Some(*at_ms),
             commit_ms: is_from_changelog.then_some(*at_ms),
             published_ms: Some(published_ms),
@@ -98,11 +113,8 @@ impl Check<'_> {
         let (from, end, _) = reader.since(begin.published_ms)?;
         let first = begin.offset(begin.output, from);
         let ahead = ahead_of_start(&reader, begin.receipts.output.as_ref(), first)?;
-        if let Some(start) = &begin.receipts.output
-            && start.ahead_from.is_some()
-            && let Some(offsets) = start.abandoned.last()
-        {
-            self.outputs.set_ahead_until(offsets.end.0);
+        if let Some(offset) = ahead_until(begin.receipts.output.as_ref()) {
+            self.outputs.set_ahead_until(offset.0);
         }
         // The lost commits took with them the exact offsets at which they had switched the device table.
         if newest.output.iter().flat_map(|receipt| &receipt.abandoned).any(|offsets| offsets.end > ahead.start) {
@@ -112,7 +124,9 @@ impl Check<'_> {
         reader.read(first, end, |record| {
             count += 1;
             last_ms = record.timestamp_ms;
+            let is_new = begin.new_output.is_some_and(|new| record.offset >= new) && Some(last_ms) >= begin.commit_ms;
             if begin.output.is_some()
+                || is_new
                 || begin.commit_ms.is_some_and(|start_ms| last_ms > start_ms.saturating_add(CLOCK_SKEW_MAX_MS))
             {
                 self.outputs.judge_from(record.offset.0);
